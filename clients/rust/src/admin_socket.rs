@@ -15,7 +15,7 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::Result;
+use crate::error::Result;
 use crate::transport::parse_response;
 
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;

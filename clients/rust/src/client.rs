@@ -6,19 +6,23 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use palisade_api::status::Status;
-use palisade_api::{ErrorCode, refuse};
+use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
+use palisade_keystore::file::read_genesis_file;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Height;
 
-use crate::jobs::{Certified, Notices, Preparations, Recomputer};
-use crate::members::KnownMembers;
-use crate::params::KnownParams;
-use crate::payments::Accounts;
-use crate::registry::ReadyModels;
-use crate::trust::{TRUSTED_DIR, Trust};
-use crate::{CheckpointSource, Journal, MemoryJournal, Result, Transport};
+use crate::error::Result;
+use crate::journal::{Journal, MemoryJournal};
+use crate::known::accounts::Accounts;
+use crate::known::notices::Notices;
+use crate::known::recomputer::Recomputer;
+use crate::known::trust::{TRUSTED_DIR, Trust};
+use crate::known::{Certified, KnownMembers, KnownParams, Preparations, ReadyModels};
+use crate::sources::CheckpointSource;
+use crate::testnet;
+use crate::transport::{Transport, TransportOptions};
 
 /// Number of idle block intervals within which a working chain has another block.
 const NEXT_HEADER_INTERVALS: u32 = 4;
@@ -68,6 +72,34 @@ impl Client {
             members: Arc::default(),
             recomputer: None,
         }
+    }
+
+    /// A client for the testnet of this name, which [`testnet::find`] locates. The name is `default` unless
+    /// the testnet was started with `--name`.
+    ///
+    /// # Errors
+    /// `api.unreachable` if there is no such testnet.
+    pub fn testnet(name: &str) -> Result<Self> {
+        Self::testnet_at(&testnet::find(name))
+    }
+
+    /// A client for the testnet in the folder `dir`, whose nodes are also its checkpoint source.
+    ///
+    /// # Errors
+    /// `api.unreachable` if the folder has no testnet.
+    pub fn testnet_at(dir: &Path) -> Result<Self> {
+        let transport = Transport::new(&testnet::node_urls(dir)?, TransportOptions::default())?;
+        let path = dir.join("genesis.toml");
+        let bytes = read_genesis_file(&path)?;
+        let genesis = Genesis::parse(&bytes).map_err(|error| {
+            Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
+        })?;
+        let client = Self::new(transport, genesis);
+        Ok(match CheckpointSource::testnet(dir) {
+            Ok(source) => client.with_checkpoint(source),
+            // Nodes with plain HTTP on other hosts cannot be a source.
+            Err(_) => client,
+        })
     }
 
     /// A clone that keeps its transactions, jobs and answers in `journal` instead of a [`MemoryJournal`].

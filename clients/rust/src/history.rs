@@ -12,10 +12,10 @@ use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, Tile};
 use palisade_terminal::Task;
 
+use crate::client::Client;
+use crate::error::{Result, false_proof};
 use crate::sources::HistoryFiles;
-use crate::transport::POLL_INTERVAL;
-use crate::trust::false_proof;
-use crate::{Client, Result, Transport};
+use crate::transport::{POLL_INTERVAL, Transport};
 
 /// What [`Mirror::update`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

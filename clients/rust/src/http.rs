@@ -3,7 +3,9 @@
 
 mod connector;
 mod proxies;
+mod tls;
 
 pub(crate) use self::connector::{ConnectError, connect_error};
 pub use self::connector::{agent, describe};
 pub use self::proxies::Proxies;
+pub use self::tls::Tls;

@@ -8,15 +8,13 @@ mod attempts;
 mod batch;
 mod fuel;
 mod lost;
-mod notices;
 mod order;
 mod pending;
 mod prepare;
-mod proven;
+mod proving;
 mod quote;
 mod recompute;
 mod recovery;
-mod results;
 
 use std::sync::mpsc::channel;
 
@@ -29,22 +27,16 @@ use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_requests::Request;
 
-pub use self::attempts::PriorCosts;
-pub(crate) use self::batch::count_of;
 pub use self::fuel::TrialRun;
-pub(crate) use self::notices::Notices;
 pub use self::order::{OpenOrder, SubmittedJob};
 use self::pending::{JobEnd, PendingJob};
-pub(crate) use self::prepare::{JobFiles, Preparations};
-pub(crate) use self::proven::Certified;
-pub use self::proven::ProvenJob;
 pub use self::quote::{PriorityFee, Quote};
-pub use self::recompute::LocalModels;
-pub(crate) use self::recompute::Recomputer;
-pub use self::results::{JobResult, OrderResult, VerifiedAnswer};
-use crate::payments::is_retryable;
-use crate::transport::{POLL_INTERVAL, most_informative};
-use crate::{Client, ModelHandle, Result, Transport, Wallet, optional};
+use crate::client::Client;
+use crate::error::{Result, is_retryable};
+use crate::models::ModelHandle;
+use crate::outcome::{JobResult, ProvenJob};
+use crate::transport::{POLL_INTERVAL, Transport, most_informative, optional};
+use crate::wallet::Wallet;
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
 /// it, but validators may be busy with jobs that the node does not know yet. It is scaled to the block

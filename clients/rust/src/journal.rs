@@ -16,7 +16,9 @@ use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Amount;
 
 pub use self::memory::MemoryJournal;
-use crate::{JobResult, ProvenJob, Result, SignedTx};
+use crate::error::Result;
+use crate::outcome::{JobResult, ProvenJob};
+use crate::signed_tx::SignedTx;
 
 /// Stores the payments of clients, which may run in several processes and on several hosts.
 pub trait Journal: Debug + Send + Sync {

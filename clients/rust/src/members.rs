@@ -5,8 +5,6 @@
 //! false root cannot produce an answer. Nor can it cost a fee or a deposit, because a job that names
 //! a listing never pushes its model.
 
-use std::collections::BTreeSet;
-
 use palisade_api::registry::RegistryEntry;
 use palisade_api::{ErrorCode, refuse};
 use palisade_ledger::TxError;
@@ -14,16 +12,11 @@ use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Access;
 use palisade_protocol::statement::Statement;
-use parking_lot::Mutex;
 
-use crate::{Client, ModelHandle, Result, Transport};
-
-/// What a client has learnt about members.
-#[derive(Debug, Default)]
-pub(crate) struct KnownMembers {
-    /// The client's own accounts that belong to a member, as a node has said.
-    accounts: Mutex<BTreeSet<Address>>,
-}
+use crate::client::Client;
+use crate::error::Result;
+use crate::models::ModelHandle;
+use crate::transport::Transport;
 
 impl ModelHandle {
     /// The root that a member has listed under this name, as a node says.

@@ -28,9 +28,9 @@ use palisade_protocol::statement::JobLimits;
 use palisade_requests::{Card, OUTPUTS_MAX, Request, RequestBody, Tensor};
 use palisade_terminal::Task;
 
-use crate::jobs::count_of;
+use crate::error::Result;
+use crate::transport::Transport;
 use crate::upload::Upload;
-use crate::{Result, Transport};
 
 /// SPDX's expression for a licence that is not stated.
 pub const LICENCE_UNKNOWN: &str = "NOASSERTION";
@@ -414,6 +414,10 @@ fn describe_inputs(model: &ModelManifest) -> String {
     };
     let inputs: Vec<String> = model.inputs.iter().map(input).collect();
     if inputs.is_empty() { "no input".to_owned() } else { inputs.join(", ") }
+}
+
+pub(crate) fn count_of(requests: &[Request]) -> u32 {
+    u32::try_from(requests.len()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The chain's current parameters. Proposals can change prices and limits, so the client asks a
 //! node, and requires a proof for values that differ from the genesis.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::chain::ChainParams;
@@ -10,20 +10,13 @@ use palisade_clock::Deadline;
 use palisade_ledger::state_proof::verify_params;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::params::Params;
-use parking_lot::Mutex;
 
-use crate::{Client, Result, Transport, faulty_node};
+use crate::client::Client;
+use crate::error::Result;
+use crate::transport::{Transport, faulty_node};
 
 /// Time for which the parameters are used without asking again.
 const PARAMS_AGE_MAX: Duration = Duration::from_secs(10);
-
-#[derive(Debug, Default)]
-pub(crate) struct KnownParams {
-    /// The last verified parameters, and until when they are used.
-    pub(crate) last: Mutex<Option<(Params, Deadline)>>,
-    /// All threads that find those too old share one request, and its error.
-    asking: Mutex<Weak<OnceLock<Result<Params>>>>,
-}
 
 impl Client {
     /// The chain's parameters: those of the genesis, with the changes that a certified header proves. A node

@@ -8,10 +8,10 @@
 mod account;
 mod decisions;
 mod follower;
+mod job_files;
 mod nonce_spender;
 mod sending;
 mod sent_txs;
-mod signed_tx;
 mod tx_errors;
 
 use palisade_api::delivery::OnShortage;
@@ -25,17 +25,19 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
+pub(crate) use self::decisions::is_not_admitted;
 use self::decisions::is_refusal;
-pub(crate) use self::decisions::{is_not_admitted, is_retryable};
 pub(crate) use self::follower::{Follower, ProvenState, TxOutcome};
+pub(crate) use self::job_files::JobFiles;
 pub(crate) use self::sending::{NonceSlot, Payment};
-pub(crate) use self::sent_txs::Accounts;
-pub use self::signed_tx::SignedTx;
 pub use self::tx_errors::unknown_tx;
 pub(crate) use self::tx_errors::{expired, require_applied};
 use self::tx_errors::{in_doubt, not_found, unproven};
-use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL};
-use crate::{Client, Result, Transport, Wallet};
+use crate::client::Client;
+use crate::error::Result;
+use crate::signed_tx::SignedTx;
+use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL, Transport};
+use crate::wallet::Wallet;
 
 /// The block that includes a transaction. The result is the word of a node, because blocks
 /// do not record results.

@@ -11,9 +11,8 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::statement::Statement;
 use palisade_terminal::Task;
 
-use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL, most_informative};
-use crate::trust::false_proof;
-use crate::{Result, Transport};
+use crate::error::{Result, false_proof};
+use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL, Transport, most_informative};
 
 /// How long a node gets to reach the checkpoint, which may come from another node.
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,7 +8,6 @@
 //! ledger charges nothing to a sender that has a deposit already, and the transaction limits the price. If a
 //! node stalls, the client moves on to the next one.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::time::Duration;
 
@@ -24,11 +23,15 @@ use palisade_protocol::params::{Access, ModelPrice, Params, counted_bytes};
 use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
-use parking_lot::Mutex;
 
-use crate::payments::{NonceSlot, Payment};
-use crate::transport::POLL_INTERVAL;
-use crate::{Client, Inclusion, ModelHandle, Result, SignedTx, Transport, Wallet};
+use crate::client::Client;
+use crate::error::Result;
+use crate::models::ModelHandle;
+use crate::outcome::PushCost;
+use crate::payments::{Inclusion, NonceSlot, Payment};
+use crate::signed_tx::SignedTx;
+use crate::transport::{POLL_INTERVAL, Transport};
+use crate::wallet::Wallet;
 
 /// Without a limit, a client pays at most this multiple of the price in an empty registry. A small model
 /// reaches it when the registry is three quarters full.
@@ -50,10 +53,6 @@ const LOCKS_DIR: &str = "registering";
 /// The speed at which validators are expected to fetch a model, which lengthens a turn.
 const FETCH_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// The models that jobs can name, and when each needs another look. The key is the root, with the account if
-/// its jobs need a deposit.
-pub(crate) type ReadyModels = Mutex<BTreeMap<(Digest, Option<Address>), Deadline>>;
-
 /// The terms of [`Client::push_model`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PushOrder {
@@ -74,13 +73,6 @@ pub struct Registration {
     pub tx: Option<SignedTx>,
     /// As a node reports it afterwards.
     pub entry: RegistryEntry,
-}
-
-/// The price that a node's figures lead to, and the most that the transaction allows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PushCost {
-    pub(crate) expected: ModelPrice,
-    pub(crate) max: ModelPrice,
 }
 
 /// Why a model is pushed.

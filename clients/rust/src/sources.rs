@@ -19,7 +19,10 @@ use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 use ureq::http::Uri;
 
-use crate::{Result, Tls, Transport, TransportOptions, admin_socket};
+use crate::admin_socket;
+use crate::error::Result;
+use crate::http::Tls;
+use crate::transport::{Transport, TransportOptions};
 
 /// A full tile is the largest thing that a source sends.
 const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;

@@ -15,7 +15,11 @@ use palisade_protocol::tx::{Bond, Pause, Propose, TxBody, Unbond, Vote};
 use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
 
-use crate::{Client, Inclusion, Result, Transport, Wallet, faulty_node};
+use crate::client::Client;
+use crate::error::Result;
+use crate::payments::Inclusion;
+use crate::transport::{Transport, faulty_node};
+use crate::wallet::Wallet;
 
 const PREVIEW_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -4,11 +4,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_keystore::file::{read_genesis_file, read_user_file};
-use palisade_protocol::genesis::Genesis;
+use palisade_keystore::file::read_user_file;
 use serde::Deserialize;
 
-use crate::{CheckpointSource, Client, Result, Transport, TransportOptions};
+use crate::error::Result;
 
 /// The folder of a project that has a folder for each testnet.
 pub const NETS: &str = "palisade-testnet";
@@ -93,36 +92,6 @@ fn suggest_name(name: &str) -> String {
     let last = parts.rfind(|part| !part.is_empty());
     let kept = last.map(|part| part.chars().take(NET_NAME_BYTES_MAX).collect());
     kept.unwrap_or_else(|| "default".to_owned())
-}
-
-impl Client {
-    /// A client for the testnet of this name, which [`find`] locates. The name is `default` unless
-    /// the testnet was started with `--name`.
-    ///
-    /// # Errors
-    /// `api.unreachable` if there is no such testnet.
-    pub fn testnet(name: &str) -> Result<Self> {
-        Self::testnet_at(&find(name))
-    }
-
-    /// A client for the testnet in the folder `dir`, whose nodes are also its checkpoint source.
-    ///
-    /// # Errors
-    /// `api.unreachable` if the folder has no testnet.
-    pub fn testnet_at(dir: &Path) -> Result<Self> {
-        let transport = Transport::new(&node_urls(dir)?, TransportOptions::default())?;
-        let path = dir.join("genesis.toml");
-        let bytes = read_genesis_file(&path)?;
-        let genesis = Genesis::parse(&bytes).map_err(|error| {
-            Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
-        })?;
-        let client = Self::new(transport, genesis);
-        Ok(match CheckpointSource::testnet(dir) {
-            Ok(source) => client.with_checkpoint(source),
-            // Nodes with plain HTTP on other hosts cannot be a source.
-            Err(_) => client,
-        })
-    }
 }
 
 /// URLs of all nodes of the testnet in the folder `dir`. Killed and paused ones come last.

@@ -9,7 +9,6 @@ mod known_nodes;
 mod readiness;
 mod response;
 mod routes;
-mod trust;
 mod watch;
 
 use std::fmt;
@@ -34,11 +33,11 @@ pub(crate) use self::response::{FAULTY_NODE_HINT, decode_hex};
 use self::response::{RESPONSE_BYTES_MAX, Response, parse_json, parse_problem, read_body};
 pub use self::response::{faulty_node, parse_response};
 pub(crate) use self::routes::EncodedStatement;
-pub use self::trust::Tls;
 use self::watch::NodeWatch;
 pub(crate) use self::watch::Watching;
-use crate::http::{self, ConnectError, Proxies};
-use crate::{Result, Wallet};
+use crate::error::Result;
+use crate::http::{self, ConnectError, Proxies, Tls};
+use crate::wallet::Wallet;
 
 const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";

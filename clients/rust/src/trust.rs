@@ -6,7 +6,6 @@
 
 mod cache;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem, refuse};
@@ -16,33 +15,13 @@ use palisade_protocol::history::{Checkpoint, HistoryPath, results_root};
 use palisade_protocol::light_client::{CatchUp, LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::units::TimeMs;
 use palisade_terminal::Task;
-use parking_lot::Mutex;
 
-pub(crate) use self::cache::TRUSTED_DIR;
-use crate::transport::POLL_INTERVAL;
-use crate::{CheckpointSource, Client, Result, Transport, optional};
+use crate::client::Client;
+use crate::error::{Result, false_proof};
+use crate::transport::{POLL_INTERVAL, Transport, optional};
 
 /// A header of this age or less needs no catching up.
 const RECENT: Duration = Duration::from_secs(60);
-
-#[derive(Debug)]
-pub(crate) struct Trust {
-    pub(crate) state_dir: PathBuf,
-    pub(crate) source: Option<CheckpointSource>,
-    /// `None` until it is first needed.
-    header: Mutex<Option<TrustedHeader>>,
-}
-
-impl Trust {
-    pub(crate) fn new(state_dir: PathBuf, source: Option<CheckpointSource>) -> Self {
-        Self { state_dir, source, header: Mutex::default() }
-    }
-
-    /// The checkpoint that takes the place of the genesis.
-    fn origin(&self) -> Option<Checkpoint> {
-        self.source.as_ref()?.literal()
-    }
-}
 
 impl Client {
     /// Follows the validators' signatures up to the newest block, and returns its header. Payments
@@ -303,10 +282,6 @@ impl Client {
 
 fn age(time: TimeMs) -> Duration {
     Duration::from_millis(palisade_clock::wall().0.saturating_sub(time.0))
-}
-
-pub(crate) fn false_proof(detail: impl std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::ProofFalse, detail)
 }
 
 fn checkpoint_needed(detail: impl std::fmt::Display) -> Problem {

@@ -6,8 +6,9 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_proof::{Expected, Failure, Proof, Report, Trusted};
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 
-use crate::verifier::with_causes;
-use crate::{Result, Transport, Verifier, not_proven};
+use crate::error::Result;
+use crate::transport::Transport;
+use crate::verifier::{Verifier, not_proven, with_causes};
 
 /// The paths that are remembered: those between the checkpoints, and those of the last blocks.
 const PATHS_MAX: usize = 256;

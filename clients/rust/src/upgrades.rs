@@ -14,7 +14,9 @@ use palisade_protocol::genesis::is_local_name;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_requests::Card;
 
-use crate::{Client, Result, Transport, faulty_node};
+use crate::client::Client;
+use crate::error::Result;
+use crate::transport::{Transport, faulty_node};
 
 const TESTNET_HINT: &str = "Nothing was paid. `palisade testnet up --fresh` replaces a testnet by one of \
     this release, and deletes its chain and records. To keep them, import the model with \

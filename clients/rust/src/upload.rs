@@ -10,13 +10,15 @@ use std::time::Duration;
 use palisade_api::models::MISSING_CHUNKS_MAX;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
+use palisade_model_files::ModelFile;
 use palisade_protocol::deposit::{FileProofHasher, NameHash};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 use palisade_terminal::Task;
 use parking_lot::Mutex;
 
-use crate::{ModelFile, Result, Transport, faulty_node};
+use crate::error::Result;
+use crate::transport::{Transport, faulty_node};
 
 /// How often a node can make the client send a whole file.
 const ATTEMPTS: usize = 3;

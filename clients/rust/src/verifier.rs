@@ -12,8 +12,9 @@ use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Trusted,
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_terminal::Task;
 
+use crate::error::Result;
+use crate::sources::{CheckpointSource, HistorySource};
 use crate::transport::POLL_INTERVAL;
-use crate::{CheckpointSource, HistorySource, Result};
 
 /// A trusted URL that is at most this many blocks behind a proof gets [`LAG_TIMEOUT`] to catch up. A
 /// members' chain makes as many in that time.

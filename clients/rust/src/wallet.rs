@@ -8,7 +8,7 @@ use palisade_keystore::{dev, file};
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::SecretKey;
 
-use crate::Result;
+use crate::error::Result;
 
 /// A decrypted key of an account. Clones share the key.
 #[derive(Clone, Debug)]

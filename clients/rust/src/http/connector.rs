@@ -17,8 +17,8 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error, Proxy, ProxyProtocol, Timeout};
 
+use super::Tls;
 use super::proxies::{Proxies, Route, unusable};
-use crate::Tls;
 
 type Connection = Box<dyn Transport>;
 type RegisterShutdown = dyn Fn(Weak<dyn ShutdownHandle>) -> Result<(), Error> + Send + Sync;

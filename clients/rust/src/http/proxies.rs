@@ -6,7 +6,7 @@ use palisade_resolver::{is_in_domain, is_loopback, parse_address};
 use ureq::http::Uri;
 use ureq::{Proxy, ProxyProtocol};
 
-use crate::Result;
+use crate::error::Result;
 
 const FOR_HTTPS: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 const FOR_HTTP: [&str; 4] = ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];

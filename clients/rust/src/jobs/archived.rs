@@ -10,7 +10,10 @@ use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Height;
 
-use crate::{Client, ProvenJob, SignedTx, Transport};
+use crate::client::Client;
+use crate::outcome::ProvenJob;
+use crate::signed_tx::SignedTx;
+use crate::transport::Transport;
 
 /// How many blocks after its expiry are searched for a job, which may have started just before that. Without a
 /// limit, one that has never run would cost the download of the whole archive.

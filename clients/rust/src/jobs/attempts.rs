@@ -15,60 +15,19 @@ use palisade_requests::{RequestError, Response};
 
 use super::batch::{Batch, Needs};
 use super::fuel::limit_max;
-use super::{JobOrder, OrderResult, ProvenJob, Quote, VerifiedAnswer, in_doubt};
+use super::{JobOrder, Quote, in_doubt};
+use crate::client::Client;
+use crate::error::Result;
+use crate::journal::JobEnding;
 use crate::members::check_listing;
+use crate::models::JobInput;
+use crate::outcome::{OrderResult, PriorCosts, ProvenJob, VerifiedAnswer};
 use crate::payments::{Payment, is_not_admitted};
-use crate::registry::{PushCost, PushPurpose, PushRequest};
+use crate::registry::{PushPurpose, PushRequest};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, JobEnding, JobInput, Result, Wallet};
-
-/// What an order has spent before one of its jobs: on its model, and on its earlier jobs.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PriorCosts {
-    /// Set once it has pushed its model. It does so only once, however often nodes say that it has to.
-    pub(super) push: Option<PushCost>,
-    /// The fee of the transaction that has pushed it.
-    pub(super) push_tx_fee: Amount,
-    /// The proven cost of its earlier jobs.
-    pub(super) cost: Amount,
-}
+use crate::wallet::Wallet;
 
 impl PriorCosts {
-    /// The fee that the order has paid to push its model, computed from a node's figures.
-    #[must_use]
-    pub fn model_fee(&self) -> Amount {
-        self.push.unwrap_or_default().expected.fee
-    }
-
-    /// The most that the model's fee can have been. This counts against the order's `max_price`.
-    #[must_use]
-    pub fn model_fee_max(&self) -> Amount {
-        self.push.unwrap_or_default().max.fee
-    }
-
-    /// The deposit that the order has locked for its model, computed like the fee. It is returned, and so
-    /// is no cost.
-    #[must_use]
-    pub fn model_deposit(&self) -> Amount {
-        self.push.unwrap_or_default().expected.deposit
-    }
-
-    /// The fee of the transaction with which the order has pushed its model, or zero.
-    #[must_use]
-    pub const fn model_tx_fee(&self) -> Amount {
-        self.push_tx_fee
-    }
-
-    /// The proven cost of the order's earlier jobs.
-    #[must_use]
-    pub const fn earlier_jobs(&self) -> Amount {
-        self.cost
-    }
-
-    pub(super) fn spent(&self) -> Amount {
-        self.cost.saturating_add(self.model_fee())
-    }
-
     /// What is left of the order's limit. The model's fee is not proven, so its maximum counts.
     pub(super) fn budget(&self, order: &JobOrder<'_>) -> Option<Amount> {
         let spent_max = self.cost.saturating_add(self.model_fee_max());

@@ -18,7 +18,9 @@ use palisade_requests::{Card, Request, RequestError, Response, Task};
 
 use super::JobOrder;
 use super::fuel::{GROWTH, limit_max};
-use crate::{Client, JobInput, ModelHandle, Result};
+use crate::client::Client;
+use crate::error::Result;
+use crate::models::{JobInput, ModelHandle, count_of};
 
 /// The estimated fuel at which [`Client::split`] begins another job: about eight seconds. A job's base
 /// price is negligible by then, and separate jobs can run at the same time.
@@ -308,8 +310,4 @@ fn input_bytes(requests: &[Request], card: Option<&Card>) -> u64 {
 fn request_bytes(request: &Request, card: Option<&Card>) -> u64 {
     let padded = card.map_or(0, |card| request.padded_bytes(card));
     padded.max(request.to_bytes().len() as u64)
-}
-
-pub(crate) fn count_of(requests: &[Request]) -> u32 {
-    u32::try_from(requests.len()).unwrap_or(u32::MAX)
 }

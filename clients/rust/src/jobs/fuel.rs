@@ -14,19 +14,19 @@
 //! `tests/data/fuel_limits.json` has examples of these rules.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
 use std::fmt;
 
-use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::FUEL_STEP;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
 use palisade_requests::{Card, Request, RequestBody, Response};
-use parking_lot::Mutex;
 
+use super::JobOrder;
 use super::batch::Batch;
-use super::{JobOrder, JobResult};
-use crate::{ModelHandle, Result};
+use crate::error::Result;
+use crate::known::fuel::{FuelHistory, FuelPolicy, Shapes};
+use crate::models::ModelHandle;
+use crate::outcome::JobResult;
 
 /// The most models whose fuel is remembered, and the most shapes of each. The oldest is dropped first.
 const MODELS_MAX: usize = 64;
@@ -65,22 +65,6 @@ pub(super) struct FuelLimit {
     pub(super) fuel: Fuel,
     /// Whether it may be far off, so that further jobs should wait to learn from this one.
     pub(super) is_guess: bool,
-}
-
-/// The dimensions of each input of the largest request, after the number of requests.
-type Shapes = Vec<Vec<u64>>;
-/// The root of a model, and the outputs that the first request chooses.
-type ModelKey = (Digest, Vec<String>);
-
-/// What a client has learnt about the fuel of its models.
-#[derive(Debug, Default)]
-pub(super) struct FuelPolicy(Mutex<VecDeque<(ModelKey, FuelHistory)>>);
-
-#[derive(Debug, Default)]
-struct FuelHistory {
-    used: VecDeque<(Shapes, Fuel)>,
-    /// By how much recent texts have exceeded their estimated tokens.
-    extra_tokens_percent: u64,
 }
 
 /// The largest limit with which a job is short, and the largest of all.

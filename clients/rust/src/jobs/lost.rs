@@ -11,7 +11,9 @@ use palisade_protocol::block::Header;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::TimeMs;
 
-use crate::{Client, SignedTx, Transport};
+use crate::client::Client;
+use crate::signed_tx::SignedTx;
+use crate::transport::Transport;
 
 /// How long validators keep an output by default.
 const OUTPUT_RETENTION: TimeMs = TimeMs(24 * 60 * 60 * 1000);

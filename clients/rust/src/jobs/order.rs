@@ -14,11 +14,17 @@ use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::digest::JobId;
 
-use super::attempts::{OrderState, PriorCosts, is_underpriced};
+use super::attempts::{OrderState, is_underpriced};
 use super::pending::{JobEnd, NotRun, PendingJob};
-use super::{JobOrder, OrderResult, Quote, in_doubt};
-use crate::payments::{Payment, TxOutcome, expired, is_not_admitted, require_applied};
-use crate::{Client, Inclusion, JobEnding, JobInput, ProvenJob, Result, SignedTx, Wallet};
+use super::{JobOrder, Quote, in_doubt};
+use crate::client::Client;
+use crate::error::Result;
+use crate::journal::JobEnding;
+use crate::models::JobInput;
+use crate::outcome::{OrderResult, PriorCosts, ProvenJob};
+use crate::payments::{Inclusion, Payment, TxOutcome, expired, is_not_admitted, require_applied};
+use crate::signed_tx::SignedTx;
+use crate::wallet::Wallet;
 
 /// How often an order is signed again after its transaction has expired. Once covers a process that was
 /// paused. If it happens again, nodes do not pass the transaction on, and the caller should know.

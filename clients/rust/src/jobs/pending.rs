@@ -13,12 +13,12 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, JobId, TxId};
 
 use super::in_doubt;
-use super::notices::Subscription;
-use crate::payments::{
-    Follower, Payment, TxOutcome, is_not_admitted, is_retryable, require_applied,
-};
-use crate::transport::POLL_INTERVAL;
-use crate::{Client, ProvenJob, Result, Transport};
+use crate::client::Client;
+use crate::error::{Result, is_retryable};
+use crate::known::notices::Subscription;
+use crate::outcome::ProvenJob;
+use crate::payments::{Follower, Payment, TxOutcome, is_not_admitted, require_applied};
+use crate::transport::{POLL_INTERVAL, Transport};
 
 /// Time between the checks of a job whose notice is expected: this many blocks, in which a short job
 /// is final, and at least [`CHECK_INTERVAL_MIN`].

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use palisade_api::ErrorCode;
-use palisade_api::delivery::OnShortage;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSecret, JobSpec, input_proof};
@@ -12,47 +11,18 @@ use palisade_protocol::tx::{SubmitJob, TxBody};
 use super::Quote;
 use super::attempts::OrderState;
 use super::batch::Batch;
-use super::fuel::FuelPolicy;
-use super::quote::{Prices, spec_of};
-use crate::payments::{NonceSlot, Payment};
-use crate::{Client, JobInput, ModelHandle, NewJob, Result, SignedTx, Transport, Wallet};
-
-/// What a client remembers from one job to the next.
-#[derive(Debug, Default)]
-pub(crate) struct Preparations {
-    pub(super) prices: Prices,
-    pub(super) fuel: FuelPolicy,
-}
-
-/// The files of a job, and the key that may upload them.
-#[derive(Clone, Debug)]
-pub(crate) struct JobFiles<'a> {
-    pub(super) wallet: &'a Wallet,
-    pub(super) model: &'a ModelHandle,
-    /// With the secret of this job.
-    pub(crate) input: Arc<JobInput>,
-    pub(crate) on_shortage: OnShortage,
-    batch: Arc<Batch<'a>>,
-    /// `None` if this is the first job of its order.
-    first_job: Option<JobId>,
-}
-
-impl JobFiles<'_> {
-    pub(crate) fn to_new_job(&self, id: JobId) -> NewJob<'_> {
-        NewJob {
-            id,
-            model: self.model.root(),
-            first_job: self.first_job.unwrap_or(id),
-            input: &self.input.bundle,
-            positions: &self.batch.positions,
-        }
-    }
-}
+use super::quote::spec_of;
+use crate::client::Client;
+use crate::error::Result;
+use crate::models::JobInput;
+use crate::payments::{JobFiles, NonceSlot, Payment};
+use crate::signed_tx::SignedTx;
 
 /// A job that lacks only its nonce and the height from which its expiry counts.
 #[derive(Debug)]
 pub(super) struct PreparedJob<'a> {
     files: JobFiles<'a>,
+    batch: Arc<Batch<'a>>,
     spec: JobSpec,
     pub(super) quote: Quote,
     is_fuel_limit_given: bool,
@@ -91,7 +61,7 @@ impl<'a> PreparedJob<'a> {
                 && (spec.fuel_limit == own.fuel_limit || !self.is_fuel_limit_given);
             // Only the root of the earlier input is known. The requests are equal if they give that root
             // with the earlier secret.
-            let input = is_alike.then(|| self.files.batch.input(&secret, spec.limits()).ok())?;
+            let input = is_alike.then(|| self.batch.input(&secret, spec.limits()).ok())?;
             let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
             let files = JobFiles { input, ..self.files.clone() };
             Some((spec, Payment::of_job(earlier.tx.clone(), files)))
@@ -123,7 +93,7 @@ impl<'a> OrderState<'a> {
             model: self.order.model,
             on_shortage: self.order.on_shortage(),
             input: Arc::new(batch.input(&JobSecret(random()?), spec.limits())?),
-            batch,
+            positions: batch.positions.as_slice().into(),
             first_job: self.first_job,
         };
         if !files.input.is_small() {
@@ -151,15 +121,12 @@ impl<'a> OrderState<'a> {
             priority_fee: quote.priority_fee,
             ..spec
         };
-        Ok(PreparedJob { files, spec, quote, is_fuel_limit_given: self.order.fuel_limit.is_some() })
-    }
-}
-
-impl Client {
-    pub(crate) fn upload_large_input(&self, node: &Transport, files: &JobFiles<'_>) -> Result<()> {
-        if files.input.is_small() {
-            return Ok(());
-        }
-        files.input.upload(&node.signed_by(files.wallet, self.genesis.chain_id))
+        Ok(PreparedJob {
+            files,
+            batch,
+            spec,
+            quote,
+            is_fuel_limit_given: self.order.fuel_limit.is_some(),
+        })
     }
 }

@@ -1,6 +1,5 @@
 //! Finds what a job would cost, and keeps that within the order's limit. Nothing is paid here.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -17,22 +16,18 @@ use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::manifest::{ManifestRef, ModelKind};
 use palisade_protocol::params::{Access, Lane, Params};
 use palisade_protocol::units::{Amount, Fuel, Height};
-use parking_lot::Mutex;
 
-use super::attempts::PriorCosts;
 use super::batch::Batch;
 use super::fuel::limit_max;
 use super::{EXPIRY_BLOCKS, JobOrder};
-use crate::registry::PushCost;
-use crate::{Client, Result};
+use crate::client::Client;
+use crate::error::Result;
+use crate::outcome::{PriorCosts, PushCost};
 
 /// Time for which a node's price is used for further jobs of the same size.
 const PRICE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The shortest expiry. It counts from the current height, and a job starts in a later block.
 const EXPIRY_BLOCKS_MIN: u64 = 2;
-
-/// Prices by fuel limit, root of the model and length of the input.
-pub(super) type Prices = Mutex<BTreeMap<(Fuel, Digest, u64), (JobPrice, Deadline)>>;
 
 /// What a job pays to start before others. It is refunded only if the job is displaced from the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,15 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::digest::TxId;
 
 use super::in_doubt;
+use crate::client::Client;
+use crate::error::Result;
+use crate::journal::{JobEnding, OpenJob};
+use crate::models::JobInput;
+use crate::outcome::{JobResult, ProvenJob};
 use crate::payments::{Payment, ProvenState};
-use crate::transport::most_informative;
-use crate::{
-    Client, JobEnding, JobInput, JobResult, OpenJob, ProvenJob, Result, SignedTx, Transport, Wallet,
-};
+use crate::signed_tx::SignedTx;
+use crate::transport::{Transport, most_informative};
+use crate::wallet::Wallet;
 
 impl Client {
     /// Takes an open job of the journal one step further, and returns whether it is closed now. A job that

@@ -7,7 +7,7 @@ use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use parking_lot::{Condvar, Mutex};
 
 use super::{AccountLock, Change, JobEnding, Journal, StoredTx};
-use crate::Result;
+use crate::error::Result;
 
 type AccountKey = (ChainId, Address);
 

@@ -9,9 +9,11 @@ use palisade_ledger::state_proof::verify_account;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::Address;
 
-use super::decisions::AccountView;
-use super::signed_tx::VALID_BLOCKS;
-use crate::{Client, Result, faulty_node};
+use crate::client::Client;
+use crate::error::Result;
+use crate::known::accounts::AccountView;
+use crate::signed_tx::VALID_BLOCKS;
+use crate::transport::faulty_node;
 
 /// Number of blocks for which the view of an account is used. A transaction that is signed with the
 /// height of that view loses up to this part of its validity, and as much again if the proof was old.

@@ -15,20 +15,11 @@
 
 use std::collections::BTreeSet;
 
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
-use palisade_protocol::units::Height;
 
-use super::signed_tx::SignedTx;
-
-/// What a state proof shows about an account.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct AccountView {
-    /// Height of the proof's header.
-    pub(super) height: Height,
-    /// First nonce that no block *below* that height has used.
-    pub(super) nonce: u64,
-}
+use crate::known::accounts::AccountView;
+use crate::signed_tx::SignedTx;
 
 /// Number of blocks after its expiry for which a rejected transaction that may have been included is
 /// kept: at least 13 hours on a network. After that, the same payment counts as new, not as a retry.
@@ -102,27 +93,17 @@ pub(super) fn after_send_error(problem: &Problem) -> SendError {
     if is_refusal(problem) && !is_conflict { SendError::Refused } else { SendError::InDoubt }
 }
 
-/// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
-/// is in sync. If it is not, "not found" is retried too, because the node lacks the newest blocks.
-pub(crate) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
-    let is_misconfigured =
-        [ErrorCode::ApiScheme, ErrorCode::ApiUntrusted, ErrorCode::CheckpointNeeded]
-            .contains(&problem.code);
-    let is_behind = problem.code == ErrorCode::CheckSync;
-    let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_misconfigured;
-    is_unavailable || is_behind || (!is_ready && problem.exit_code == Exit::NotFound.code())
-}
-
 #[cfg(test)]
 mod tests {
     use palisade_protocol::digest::ChainId;
     use palisade_protocol::keys::SecretKey;
     use palisade_protocol::tx::{Transfer, TxBody};
-    use palisade_protocol::units::Amount;
+    use palisade_protocol::units::{Amount, Height};
 
     use palisade_protocol::params::Params;
 
     use super::*;
+    use crate::error::is_retryable;
 
     /// A transfer that is valid up to height 207.
     fn payment(nonce: u64) -> SignedTx {

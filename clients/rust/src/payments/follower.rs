@@ -10,8 +10,10 @@ use palisade_terminal::Task;
 
 use super::tx_errors::{in_doubt, require_applied};
 use super::{Payment, found_in_block, is_not_admitted};
-use crate::transport::POLL_INTERVAL;
-use crate::{Client, Result, SignedTx, Transport};
+use crate::client::Client;
+use crate::error::Result;
+use crate::signed_tx::SignedTx;
+use crate::transport::{POLL_INTERVAL, Transport};
 
 /// Number of turns that nodes get to have a transaction included before the wait for it ends.
 const TURNS: u32 = 18;

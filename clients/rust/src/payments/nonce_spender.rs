@@ -10,8 +10,10 @@ use palisade_protocol::block::Body;
 use palisade_protocol::digest::{ChainId, TxId};
 use palisade_protocol::units::Height;
 
-use super::signed_tx::SignedTx;
-use crate::{Client, Result, Transport};
+use crate::client::Client;
+use crate::error::Result;
+use crate::signed_tx::SignedTx;
+use crate::transport::Transport;
 
 impl Client {
     /// Searches the blocks in which `tx` is valid, up to `tip`, for the transaction that used its

@@ -13,14 +13,18 @@ use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Amount, Height};
 
+use super::JobFiles;
 use super::account::VIEW_BLOCKS;
-use super::decisions::{AccountView, SendError, after_send_error, free_nonce, is_retryable};
-use super::sent_txs::{Rejected, SentTxs};
-use super::signed_tx::SignedTx;
+use super::decisions::{SendError, after_send_error, free_nonce};
+use super::sent_txs::SentTxs;
 use super::tx_errors::in_doubt;
-use crate::jobs::JobFiles;
-use crate::transport::POLL_INTERVAL;
-use crate::{Client, NewPayment, Result, Transport, Wallet};
+use crate::client::Client;
+use crate::error::{Result, is_retryable};
+use crate::journal::NewPayment;
+use crate::known::accounts::{AccountView, Rejected};
+use crate::signed_tx::SignedTx;
+use crate::transport::{POLL_INTERVAL, Transport};
+use crate::wallet::Wallet;
 
 /// A signed transaction, with the files that a node needs before it accepts it.
 #[derive(Clone, Debug)]
@@ -175,7 +179,7 @@ impl Client {
         let SignedTx { id, bytes, input, .. } = &payment.tx;
         let on_shortage = payment.files.as_ref().map_or(OnShortage::Refuse, |it| it.on_shortage);
         let send = || match input {
-            Some(input) => node.send_job(id, bytes, input, on_shortage),
+            Some(input) => node.send_job(id, bytes, &input.manifest, &input.bundle, on_shortage),
             None => node.send_tx(id, bytes, on_shortage),
         };
         match (send(), &payment.files) {

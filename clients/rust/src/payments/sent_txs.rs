@@ -7,50 +7,20 @@
 //! While the journal's revision is that of the copy, nobody else has paid. The client then neither reads
 //! the transactions nor asks a node for a nonce.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, ChainId, TxId};
-use palisade_protocol::job::JobSecret;
-use parking_lot::Mutex;
 
-use super::decisions::AccountView;
-use super::signed_tx::SignedTx;
-use crate::{AccountLock, Change, Client, JobEnding, NewPayment, Result, StoredTx};
+use crate::client::Client;
+use crate::error::Result;
+use crate::journal::{AccountLock, Change, JobEnding, NewPayment, StoredTx};
+use crate::known::accounts::{AccountCopy, AccountView, Accounts, Rejected};
+use crate::signed_tx::SignedTx;
 
 /// The most rejected transactions of an account. The oldest is dropped first.
 const REJECTED_MAX: usize = 1_024;
-
-/// A transaction whose sender was told that it was rejected. A faulty node may still have it included.
-/// It does not hold its nonce, and is sent again only if the payment is retried.
-#[derive(Clone, Debug)]
-pub(crate) struct Rejected {
-    pub(crate) tx: SignedTx,
-    /// The secret of a job. Without it, an equal input cannot be recognised.
-    pub(crate) secret: Option<JobSecret>,
-}
-
-/// What a client and its clones know about the accounts that they pay from.
-#[derive(Debug, Default)]
-pub(crate) struct Accounts {
-    /// The copies of the accounts that are not locked.
-    copies: Mutex<BTreeMap<Address, AccountCopy>>,
-    /// The last proven state of each account, and until when that is used.
-    views: Mutex<BTreeMap<Address, (AccountView, Deadline)>>,
-    /// The transactions of this process that have the nonce of a rejected one.
-    rivals: Mutex<BTreeSet<TxId>>,
-}
-
-#[derive(Debug, Default)]
-struct AccountCopy {
-    revision: u64,
-    txs: Vec<SignedTx>,
-    /// Oldest first.
-    rejected: Vec<Rejected>,
-    /// Transactions that only the journal still has. Removing them is not worth a commit of its own.
-    pruned: Vec<TxId>,
-}
 
 /// The sent transactions of one account. It holds the account's lock, so no other thread or process can
 /// send a transaction of the account until it is dropped.
@@ -59,13 +29,6 @@ pub(super) struct SentTxs<'a> {
     account: Address,
     copy: AccountCopy,
     journal: Box<dyn AccountLock + 'a>,
-}
-
-impl Accounts {
-    /// Makes the next payment of an account ask a node for its nonce.
-    pub(crate) fn forget_view(&self, account: &Address) {
-        self.views.lock().remove(account);
-    }
 }
 
 impl AccountCopy {

@@ -9,8 +9,9 @@ use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Amount, Height};
 
 use super::Inclusion;
-use super::signed_tx::SignedTx;
-use crate::{Client, Result};
+use crate::client::Client;
+use crate::error::Result;
+use crate::signed_tx::SignedTx;
 
 /// The error for a sent transaction whose outcome is unknown: it may be in a block already, or be
 /// included later. `until` is the last height at which it is valid, if known.

@@ -9,7 +9,7 @@ use palisade_protocol::units::Height;
 
 use super::Transport;
 use super::response::{parse_problem, read_body};
-use crate::Result;
+use crate::error::Result;
 
 /// A stream is closed after this time without a byte. Nodes send a comment every 15 s.
 const SILENCE_MAX: Duration = Duration::from_secs(35);

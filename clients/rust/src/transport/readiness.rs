@@ -15,8 +15,7 @@ use palisade_terminal::Task;
 
 use super::Transport;
 use super::response::not_a_node;
-use crate::Result;
-use crate::payments::is_retryable;
+use crate::error::{Result, is_retryable};
 
 /// Interval between repeated requests.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);

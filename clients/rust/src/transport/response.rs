@@ -10,7 +10,7 @@ use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use ureq::{Body, http};
 
-use crate::Result;
+use crate::error::Result;
 
 /// Maximum size of a response. The outputs of jobs are the largest.
 pub(super) const RESPONSE_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX;

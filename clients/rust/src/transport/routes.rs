@@ -44,6 +44,7 @@ use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId, Validator
 use palisade_protocol::evidence::{EvidenceKind, evidence_id};
 use palisade_protocol::history::HistoryPath;
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
+use palisade_protocol::manifest::InputManifest;
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
@@ -55,7 +56,7 @@ use serde::de::DeserializeOwned;
 
 use super::response::{faulty_node, parse_json};
 use super::{BINARY, JSON, Transport};
-use crate::{JobInput, Result};
+use crate::error::Result;
 
 /// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
 const PAGES_MAX: usize = 10_000;
@@ -353,12 +354,13 @@ impl Transport {
         &self,
         id: &TxId,
         tx: &[u8],
-        input: &JobInput,
+        manifest: &InputManifest,
+        input: &[u8],
         on_shortage: OnShortage,
     ) -> Result<TransactionId> {
         let tx = tx.to_vec();
-        let manifest = encode(&input.manifest);
-        let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.bundle.clone() })
+        let manifest = encode(manifest);
+        let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.to_vec() })
             .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
         self.post_tx(&path::<SubmitJob>("", on_shortage.query()), JSON, id, &body)
     }

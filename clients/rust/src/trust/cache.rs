@@ -16,9 +16,10 @@ use palisade_protocol::codec::{Canonical as _, decode_canonical, encode};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::light_client::TrustedHeader;
 
-use crate::{Client, Result};
+use crate::client::Client;
+use crate::error::Result;
+use crate::known::trust::TRUSTED_DIR;
 
-pub(crate) const TRUSTED_DIR: &str = "trusted";
 /// The file is written at most once in this time, unless the validators change.
 const WRITE_INTERVAL_MS: u64 = 60_000;
 /// The length of the SHA-256 that follows the header.

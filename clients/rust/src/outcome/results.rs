@@ -12,7 +12,9 @@ use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Amount;
 use palisade_requests::{RequestError, Response};
 
-use crate::{JobInput, ProvenJob, Result};
+use super::ProvenJob;
+use crate::error::Result;
+use crate::models::JobInput;
 
 /// The output of a [`ProvenJob`]. Clones share it.
 #[derive(Clone)]
@@ -20,7 +22,7 @@ pub struct JobResult {
     proven: ProvenJob,
     proofs: JobProofs,
     blob: Arc<Vec<u8>>,
-    pub(super) responses: Arc<[Response]>,
+    pub(crate) responses: Arc<[Response]>,
     input: Option<Arc<JobInput>>,
 }
 
@@ -34,12 +36,12 @@ pub struct VerifiedAnswer<'a> {
 /// How an order has ended. It has more than one job if requests were resubmitted with higher limits.
 #[derive(Clone, Debug)]
 pub struct OrderResult {
-    pub(super) last: ProvenJob,
+    pub(crate) last: ProvenJob,
     results: Vec<JobResult>,
     /// For the position of a request: the last of `results` that has it, and its index there.
     locations: BTreeMap<usize, (usize, u32)>,
     /// Why requests that did not fit got no further job.
-    pub(super) obstacle: Option<Problem>,
+    pub(crate) obstacle: Option<Problem>,
 }
 
 /// Omits the responses, which may be private.
@@ -50,7 +52,7 @@ impl fmt::Debug for JobResult {
 }
 
 impl JobResult {
-    pub(super) fn new(proven: &ProvenJob, blob: Vec<u8>) -> Result<Self> {
+    pub(crate) fn new(proven: &ProvenJob, blob: Vec<u8>) -> Result<Self> {
         let job = proven.job();
         let Ok(proofs) = JobProofs::new(proven.proof().clone(), &blob) else {
             refuse!(ErrorCode::ProofFalse, "the output is not that of job {job}");
@@ -206,12 +208,12 @@ impl<'a> VerifiedAnswer<'a> {
 }
 
 impl OrderResult {
-    pub(super) const fn new(last: ProvenJob) -> Self {
+    pub(crate) const fn new(last: ProvenJob) -> Self {
         Self { last, results: Vec::new(), locations: BTreeMap::new(), obstacle: None }
     }
 
     /// Adds the output of a job whose requests have these positions in the order.
-    pub(super) fn push(&mut self, result: JobResult, positions: &[usize]) {
+    pub(crate) fn push(&mut self, result: JobResult, positions: &[usize]) {
         let locations = (0..).map(|index| (self.results.len(), index));
         self.locations.extend(positions.iter().copied().zip(locations));
         self.results.push(result);

@@ -14,7 +14,7 @@ use rustls_native_certs::load_native_certs;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 use zeroize::Zeroizing;
 
-use crate::Result;
+use crate::error::Result;
 
 /// Maximum size of a PEM file.
 const PEM_BYTES_MAX: u64 = 1 << 20;

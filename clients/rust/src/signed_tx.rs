@@ -10,12 +10,12 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
-use crate::JobInput;
+use crate::models::JobInput;
 
 /// Number of blocks in which a transaction can be included, before it is scaled to the block interval.
 /// [`SignedTx::valid_from`] relies on all clients of a user having the same number, because they
 /// share a journal.
-pub(super) const VALID_BLOCKS: u64 = 200;
+pub(crate) const VALID_BLOCKS: u64 = 200;
 
 /// A signed transaction with its encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]

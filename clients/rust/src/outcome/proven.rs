@@ -1,105 +1,24 @@
 //! [`ProvenJob`], which only verification constructs.
 
-use std::collections::VecDeque;
-
 use palisade_api::amount::format_pal;
 use palisade_api::jobs::{FailureReason, Job, JobStatus, PaymentState};
 use palisade_api::phases::Phases;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
-use palisade_protocol::light_client::{LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{AttestedRun, Statement};
 use palisade_protocol::units::Amount;
-use parking_lot::Mutex;
 
-use super::attempts::PriorCosts;
-use crate::transport::{EncodedStatement, decode_hex};
-use crate::trust::false_proof;
-use crate::{Client, JobResult, Result, Transport, not_proven};
-
-/// Number of [`Certified`] checkpoints. A client's jobs end roughly in the order of their blocks.
-const CERTIFIED_KEPT: usize = 8;
+use super::JobResult;
+use super::costs::PriorCosts;
+use crate::error::Result;
+use crate::verifier::not_proven;
 
 /// The beginning of the hint for a job that has [ended in a disagreement](ProvenJob::ended_in_disagreement).
 const DISAGREEMENT: &str = "The validators disagreed about its result, so it was refunded. Submit it again, \
                             and tell their operators who attested what: ";
-
-/// The checkpoints that the last verified headers prove. The jobs of one block share theirs, so its light block
-/// is decoded and verified only once.
-pub(crate) type Certified = Mutex<VecDeque<Checkpoint>>;
-
-impl Client {
-    /// Downloads the statement of a job from one node, and verifies it.
-    pub(super) fn proven_at(&self, node: &Transport, id: &JobId) -> Result<ProvenJob> {
-        let EncodedStatement { statement, path, light_block, phases } = node.job_statement(id)?;
-        let accept = |proof| ProvenJob { phases, ..ProvenJob::new(proof) };
-        let proof = Proof::new(decode_hex(&statement)?, decode_hex(&path)?).map_err(false_proof)?;
-        let Statement { job, chain, .. } = proof.statement();
-        // A true statement of another job or chain would pass all the checks below.
-        if job != id || *chain != self.genesis.chain_id {
-            refuse!(
-                ErrorCode::ProofFalse,
-                "the node's statement is for job {job} on chain {chain}"
-            );
-        }
-        // The lock is held, so that threads with the same new header wait for the first.
-        let mut certified = self.certified.lock();
-        if certified.contains(&proof.checkpoint()) {
-            return Ok(accept(proof));
-        }
-        let block = decode_hex(&light_block)?;
-        if let Ok(checkpoint) = self.step(|trusted| certify(trusted, &block, &proof)) {
-            // The signatures prove the header, and only this comparison ties the statement to it.
-            if checkpoint != proof.checkpoint() {
-                refuse!(
-                    ErrorCode::ProofFalse,
-                    "the node's statement is not in its header's history"
-                );
-            }
-            certified.truncate(CERTIFIED_KEPT - 1);
-            certified.push_front(checkpoint);
-            return Ok(accept(proof));
-        }
-        drop(certified);
-        // Other validators have signed it: later or earlier ones, or a forger with retired keys.
-        if self.follow_through(node, &block).is_ok()
-            && self.step(|trusted| certify(trusted, &block, &proof)).ok()
-                == Some(proof.checkpoint())
-        {
-            return Ok(accept(proof));
-        }
-        // Otherwise the statement is accepted only with a path into the history of the trusted header.
-        Ok(ProvenJob { phases, ..self.proven_by_history(node, proof)? })
-    }
-
-    /// Verifies that the block of a statement is in the history of the trusted header.
-    pub(super) fn proven_by_history(&self, node: &Transport, proof: Proof) -> Result<ProvenJob> {
-        let path = match self.trusted_path(node, proof.path().index) {
-            Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
-            found => Some(found?.0),
-        };
-        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob::new);
-        proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
-    }
-}
-
-/// Verifies a light block, and returns the checkpoint that it proves: the one that ends with its own leaf, if
-/// that is the leaf of `proof`, and otherwise the history in its header.
-fn certify(
-    trusted: &mut TrustedHeader,
-    block: &LightBlock,
-    proof: &Proof,
-) -> Result<Checkpoint, TrustError> {
-    let path = proof.path().history_path(proof.statement());
-    match path.filter(|path| block.checkpoint_with(path).is_some()) {
-        Some(path) => trusted.follow_to_leaf(block, &path),
-        None => trusted.follow(block).map(|()| block.header.history),
-    }
-}
 
 /// A job whose statement is in the history of the client's chain. It has a result, or never will.
 ///
@@ -116,11 +35,16 @@ pub struct ProvenJob {
 }
 
 impl ProvenJob {
-    fn new(proof: Proof) -> Self {
+    /// The caller must have verified `proof`.
+    pub(crate) fn new(proof: Proof) -> Self {
         Self { proof, prior_costs: PriorCosts::default(), phases: None }
     }
 
-    pub(super) fn after(self, prior_costs: PriorCosts) -> Self {
+    pub(crate) fn with_phases(self, phases: Option<Phases>) -> Self {
+        Self { phases, ..self }
+    }
+
+    pub(crate) fn after(self, prior_costs: PriorCosts) -> Self {
         Self { prior_costs, ..self }
     }
 
@@ -173,7 +97,7 @@ impl ProvenJob {
         self.cost().saturating_add(self.prior_costs.spent())
     }
 
-    pub(super) fn is_out_of_fuel(&self) -> bool {
+    pub(crate) fn is_out_of_fuel(&self) -> bool {
         self.statement().outcome == Outcome::FuelExhausted.name()
     }
 
@@ -224,7 +148,7 @@ impl ProvenJob {
 
     /// Compares a node's description of the job with the statement. The description may be newer, and
     /// then has the refunds of the settlement.
-    pub(super) fn check_report(&self, job: &Job) -> Result<()> {
+    pub(crate) fn check_report(&self, job: &Job) -> Result<()> {
         let proven = self.statement();
         let run = job.answer.map(|answer| AttestedRun {
             result_root: answer.result_root,

@@ -15,8 +15,7 @@ use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::units::Height;
 use parking_lot::Mutex;
 
-use crate::Transport;
-use crate::transport::Watching;
+use crate::transport::{Transport, Watching};
 
 /// A stream is closed once nobody has waited on it for this time.
 const UNUSED_MAX: Duration = Duration::from_secs(30);
@@ -40,10 +39,10 @@ struct NoticeTables {
 
 /// A node's word that a job is decided.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Notice {
+pub(crate) struct Notice {
     job: JobId,
     /// Zero if the job has no output, or the event does not tell.
-    pub(super) output_bytes: u32,
+    pub(crate) output_bytes: u32,
 }
 
 #[derive(Debug)]
@@ -67,14 +66,14 @@ struct NoticeStream {
 
 /// The registration of a waiter, which ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Subscription {
+pub(crate) struct Subscription {
     notices: Arc<Notices>,
     key: (JobId, u64),
     notice: Arc<OnceLock<Notice>>,
 }
 
 impl Subscription {
-    pub(super) fn notice(&self) -> Option<Notice> {
+    pub(crate) fn notice(&self) -> Option<Notice> {
         self.notice.get().copied()
     }
 }
@@ -87,7 +86,7 @@ impl Drop for Subscription {
 
 impl Notices {
     /// Registers a waiter. `wake` gets a message with the job's notice.
-    pub(super) fn subscribe(self: &Arc<Self>, job: JobId, wake: &Sender<()>) -> Subscription {
+    pub(crate) fn subscribe(self: &Arc<Self>, job: JobId, wake: &Sender<()>) -> Subscription {
         let mut tables = self.0.lock();
         tables.last_serial += 1;
         let key = (job, tables.last_serial);
@@ -99,7 +98,7 @@ impl Notices {
     }
 
     /// Keeps the stream of an account open. A new one begins after `height`.
-    pub(super) fn listen(
+    pub(crate) fn listen(
         self: &Arc<Self>,
         transport: &Transport,
         account: Address,
@@ -116,18 +115,18 @@ impl Notices {
     }
 
     /// Whether notices for the jobs of this account can be expected.
-    pub(super) fn is_listening(&self, account: &Address) -> bool {
+    pub(crate) fn is_listening(&self, account: &Address) -> bool {
         self.0.lock().streams.get(account).is_some_and(|stream| !stream.has_failed)
     }
 
     /// Watches the node whose stream is read for this account. A frozen node's stream looks like an idle one.
-    pub(super) fn watch_stream(&self, account: &Address) -> Option<Watching> {
+    pub(crate) fn watch_stream(&self, account: &Address) -> Option<Watching> {
         self.0.lock().streams.get(account).map(|stream| stream.node.watch())
     }
 
     /// Records whether the stream has announced a job that is proven to be decided, and changes to
     /// the next node if it keeps failing to.
-    pub(super) fn record_announcement(self: &Arc<Self>, account: Address, was_announced: bool) {
+    pub(crate) fn record_announcement(self: &Arc<Self>, account: Address, was_announced: bool) {
         let mut tables = self.0.lock();
         let Some(stream) = tables.streams.get_mut(&account).filter(|stream| !stream.has_failed)
         else {
