@@ -6,7 +6,7 @@ use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
+use palisade_sdk::{AccountLock, Change, CommitError, JobEnding, Journal, NewPayment, StoredTx};
 use parking_lot::Mutex;
 
 use crate::calls::{self, CallPart, Claimant};
@@ -200,36 +200,15 @@ impl AccountLock for DatabaseLock<'_> {
         self.wallet.sql().query(text, &[account.into()])?.iter().map(read).collect()
     }
 
-    fn commit(&mut self, change: &Change<'_>) -> Result<()> {
-        let Self { journal, chain, address, revision: known_revision, .. } = *self;
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError> {
+        let journal = self.journal;
+        let random = random().map_err(CommitError::NotApplied)?;
         // A counter would repeat itself after a restore. The column has 63 bits, and 0 means no commit.
-        let revision = (u64::from_be_bytes(random()?) >> 1).max(1);
-        let _writing = journal.database.locks().acquire(WRITE_LOCK)?;
-        let account = self.wallet.sql().transaction(Durability::Synced, |sql| {
-            // A nonce is never issued twice, even if a pooler has let two clients share the lock.
-            let (known_account, current) = read_account(sql, chain, address)?;
-            if current != known_revision {
-                return Err(unavailable(format!(
-                    "another client has paid from {address} without its lock"
-                )));
-            }
-            let account = match known_account {
-                Some(account) => account,
-                None => sql.next_id("accounts")?,
-            };
-            sql.execute(
-                "INSERT INTO accounts (id, chain, address, revision) VALUES (?, ?, ?, ?)
-                 ON CONFLICT (id) DO UPDATE SET revision = excluded.revision",
-                &[account.into(), chain.into(), address.into(), revision.into()],
-            )?;
-            let mut private = NewPrivateRows::new(sql)?;
-            store_transactions(sql, &mut private, account, change)?;
-            if let Some(payment) = &change.payment {
-                journal.store_payment(sql, &mut private, account, payment)?;
-            }
-            private.append(sql)?;
-            Ok(account)
-        })?;
+        let revision = (u64::from_be_bytes(random) >> 1).max(1);
+        let _writing =
+            journal.database.locks().acquire(WRITE_LOCK).map_err(CommitError::NotApplied)?;
+        let write = |sql: &mut Sql| self.write(sql, change, revision);
+        let account = self.wallet.sql().try_transaction(Durability::Synced, write)?;
         self.account = Some(account);
         self.revision = revision;
         // A resubmission claims the same requests again, and must not take this job for a rival.
@@ -239,6 +218,36 @@ impl AccountLock for DatabaseLock<'_> {
             journal.own_jobs.lock().push(job.id);
         }
         Ok(())
+    }
+}
+
+impl DatabaseLock<'_> {
+    /// The statements of a commit. Returns the id of the account.
+    fn write(&self, sql: &mut Sql, change: &Change<'_>, revision: u64) -> Result<u64> {
+        let Self { chain, address, .. } = *self;
+        // A nonce is never issued twice, even if a pooler has let two clients share the lock.
+        let (known_account, current) = read_account(sql, chain, address)?;
+        if current != self.revision {
+            return Err(unavailable(format!(
+                "another client has paid from {address} without its lock"
+            )));
+        }
+        let account = match known_account {
+            Some(account) => account,
+            None => sql.next_id("accounts")?,
+        };
+        sql.execute(
+            "INSERT INTO accounts (id, chain, address, revision) VALUES (?, ?, ?, ?)
+             ON CONFLICT (id) DO UPDATE SET revision = excluded.revision",
+            &[account.into(), chain.into(), address.into(), revision.into()],
+        )?;
+        let mut private = NewPrivateRows::new(sql)?;
+        store_transactions(sql, &mut private, account, change)?;
+        if let Some(payment) = &change.payment {
+            self.journal.store_payment(sql, &mut private, account, payment)?;
+        }
+        private.append(sql)?;
+        Ok(account)
     }
 }
 

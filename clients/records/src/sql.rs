@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use palisade_api::{ErrorCode, Problem};
+use palisade_sdk::CommitError;
 use sha2::Sha256;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::timeout;
@@ -202,6 +203,15 @@ impl Sql {
         durability: Durability,
         work: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
+        Ok(self.try_transaction(durability, work)?)
+    }
+
+    /// As [`Self::transaction`]. Only an error of the `COMMIT` itself leaves its effect in doubt.
+    pub(crate) fn try_transaction<T>(
+        &mut self,
+        durability: Durability,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T, CommitError> {
         let begin = match (self.is_sqlite(), durability) {
             (true, Durability::Synced) => "PRAGMA synchronous = FULL; BEGIN IMMEDIATE".into(),
             (true, Durability::Unsynced) => "PRAGMA synchronous = NORMAL; BEGIN IMMEDIATE".into(),
@@ -212,11 +222,10 @@ impl Sql {
                 "BEGIN; SET LOCAL synchronous_commit = off; SELECT pg_advisory_xact_lock({WRITE_LOCK})"
             ),
         };
-        let result = self.script(&begin).and_then(|()| {
-            let value = work(self)?;
-            self.script("COMMIT")?;
-            Ok(value)
-        });
+        let result = match self.script(&begin).and_then(|()| work(self)) {
+            Ok(value) => self.script("COMMIT").map(|()| value).map_err(CommitError::InDoubt),
+            Err(problem) => Err(CommitError::NotApplied(problem)),
+        };
         // SQLite refuses this if the error has ended the transaction already.
         if result.is_err() && self.script("ROLLBACK").is_err() && !self.is_sqlite() {
             self.abandon();

@@ -11,6 +11,7 @@ mod memory;
 
 use std::fmt::Debug;
 
+use palisade_api::Problem;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Amount;
@@ -43,9 +44,24 @@ pub trait AccountLock {
     /// All stored transactions of the account.
     fn transactions(&mut self) -> Result<Vec<StoredTx>>;
 
-    /// Applies all of a change durably, or none of it. An error with a 4xx status is a refusal, which has
-    /// changed nothing. After any other, either may have happened.
-    fn commit(&mut self, change: &Change<'_>) -> Result<()>;
+    /// Applies all of a change durably, or none of it.
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError>;
+}
+
+/// Why [`AccountLock::commit`] has failed, and what that means for its change.
+#[derive(Clone, Debug)]
+pub enum CommitError {
+    /// Nothing was changed, for example because of a limit.
+    NotApplied(Problem),
+    /// The change may have taken effect, as when the connection breaks during the commit.
+    InDoubt(Problem),
+}
+
+impl From<CommitError> for Problem {
+    fn from(error: CommitError) -> Self {
+        let (CommitError::NotApplied(problem) | CommitError::InDoubt(problem)) = error;
+        problem
+    }
 }
 
 /// A transaction that was sent, and that a node may still lose, or report as unused.

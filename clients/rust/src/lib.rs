@@ -37,7 +37,8 @@ pub use self::jobs::{
     EXPIRY_BLOCKS, EndedJob, JobOrder, OpenOrder, PriorityFee, Quote, SubmittedJob, TrialRun,
 };
 pub use self::journal::{
-    AccountLock, Change, JobEnding, Journal, MemoryJournal, NewJob, NewPayment, OpenJob, StoredTx,
+    AccountLock, Change, CommitError, JobEnding, Journal, MemoryJournal, NewJob, NewPayment,
+    OpenJob, StoredTx,
 };
 pub use self::known::recomputer::LocalModels;
 pub use self::models::{JobInput, LICENCE_UNKNOWN, ModelHandle, read_array};

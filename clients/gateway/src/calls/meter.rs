@@ -9,7 +9,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::units::Amount;
-use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
+use palisade_sdk::{AccountLock, Change, CommitError, JobEnding, Journal, NewPayment, StoredTx};
 use parking_lot::Mutex;
 
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
@@ -242,12 +242,12 @@ impl AccountLock for MeteredLock<'_> {
         self.inner.transactions()
     }
 
-    fn commit(&mut self, change: &Change<'_>) -> Result<(), Problem> {
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError> {
         // A change without a payment only marks or removes transactions, which no limit may prevent.
         let Some(payment) = &change.payment else { return self.inner.commit(change) };
         // The limit is checked first, because anybody may send a committed transaction. The amount stays
         // counted if the commit fails, since it may have taken effect all the same.
-        self.meter.allow(payment)?;
+        self.meter.allow(payment).map_err(CommitError::NotApplied)?;
         self.inner.commit(change)?;
         self.meter.note_committed(payment);
         Ok(())

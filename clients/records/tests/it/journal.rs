@@ -64,7 +64,8 @@ fn commit(lock: &mut dyn AccountLock, nonce: u64, number: u8, positions: &[usize
     let id = job(number);
     let job = NewJob { id, model: Digest::ZERO, first_job: id, input: GONE.as_bytes(), positions };
     let payment = NewPayment { tx: &tx, cost_max: COST, deposit_max: Amount::ZERO, job: Some(job) };
-    lock.commit(&Change { stored: vec![stored(&tx)], removed: Vec::new(), payment: Some(payment) })
+    let change = Change { stored: vec![stored(&tx)], removed: Vec::new(), payment: Some(payment) };
+    Ok(lock.commit(&change)?)
 }
 
 fn pay(journal: &Arc<dyn Journal>, nonce: u64, number: u8, positions: &[usize]) -> Result<()> {

@@ -9,7 +9,7 @@ use palisade_protocol::manifest::InputManifest;
 use palisade_protocol::units::TimeMs;
 use palisade_records::{Database, RecordId, Result};
 use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
-use palisade_sdk::{AccountLock, Change, JobEnding, Journal, StoredTx};
+use palisade_sdk::{AccountLock, Change, CommitError, JobEnding, Journal, StoredTx};
 use palisade_sdk::{
     Client, JobOrder, ModelHandle, OrderResult, PushOrder, Request, Response, Transport,
     TransportOptions, Wallet,
@@ -131,7 +131,7 @@ impl AccountLock for InputTap<Box<dyn AccountLock + '_>> {
         self.inner.transactions()
     }
 
-    fn commit(&mut self, change: &Change<'_>) -> Result<()> {
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError> {
         if let Some(job) = change.payment.and_then(|payment| payment.job) {
             self.chain
                 .lock()

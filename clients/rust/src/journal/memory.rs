@@ -6,7 +6,7 @@ use palisade_keystore::format::random;
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use parking_lot::{Condvar, Mutex};
 
-use super::{AccountLock, Change, JobEnding, Journal, StoredTx};
+use super::{AccountLock, Change, CommitError, JobEnding, Journal, StoredTx};
 use crate::error::Result;
 
 type AccountKey = (ChainId, Address);
@@ -67,8 +67,8 @@ impl AccountLock for MemoryLock<'_> {
         Ok(self.with_account(|account| account.txs.values().cloned().collect()))
     }
 
-    fn commit(&mut self, change: &Change<'_>) -> Result<()> {
-        let revision = u64::from_le_bytes(random()?);
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError> {
+        let revision = u64::from_le_bytes(random().map_err(CommitError::NotApplied)?);
         self.with_account(|account| {
             account.revision = revision;
             for id in &change.removed {

@@ -20,7 +20,7 @@ use super::sent_txs::SentTxs;
 use super::tx_errors::in_doubt;
 use crate::client::Client;
 use crate::error::{Result, is_retryable};
-use crate::journal::NewPayment;
+use crate::journal::{CommitError, NewPayment};
 use crate::known::accounts::{AccountView, Rejected};
 use crate::signed_tx::SignedTx;
 use crate::transport::{POLL_INTERVAL, Transport};
@@ -121,15 +121,14 @@ impl Client {
 
     /// Commits a payment, and returns the lock of its account.
     ///
-    /// A commit that fails may have taken effect, and the next command would then send the transaction.
-    /// So its sender is told that nothing was paid only if the journal is seen to lack it.
+    /// If a commit in doubt has taken effect, the next command sends the transaction. So its sender is told
+    /// that nothing was paid only if the journal is seen to lack it.
     fn commit<'s>(&'s self, mut sent: SentTxs<'s>, payment: &Payment<'_>) -> Result<SentTxs<'s>> {
         let tx = &payment.tx;
         let problem = match sent.add(tx, Some(payment.to_new_payment(self))) {
             Ok(()) => return Ok(sent),
-            // The journal has refused the payment, for example for a limit, and has changed nothing.
-            Err(problem) if (400..500).contains(&problem.status) => return Err(problem),
-            Err(problem) => problem,
+            Err(CommitError::NotApplied(problem)) => return Err(problem),
+            Err(CommitError::InDoubt(problem)) => problem,
         };
         drop(sent);
         // Locking again reads the journal, and so shows whether the commit has taken effect.
@@ -160,7 +159,7 @@ impl Client {
         let mut sent = self.lock_account(&tx.signer.address()).map_err(doubt)?;
         // The commit comes first, so that a failed one cannot hide a payment that a node has taken.
         if !sent.has(&tx.id) {
-            sent.add(tx, None).map_err(doubt)?;
+            sent.add(tx, None).map_err(|error| doubt(error.into()))?;
         }
         self.offer_or_reject(&mut sent, payment).map(drop)
     }

@@ -15,7 +15,7 @@ use palisade_protocol::digest::{Address, ChainId, TxId};
 
 use crate::client::Client;
 use crate::error::Result;
-use crate::journal::{AccountLock, Change, JobEnding, NewPayment, StoredTx};
+use crate::journal::{AccountLock, Change, CommitError, JobEnding, NewPayment, StoredTx};
 use crate::known::accounts::{AccountCopy, AccountView, Accounts, Rejected};
 use crate::signed_tx::SignedTx;
 
@@ -166,7 +166,11 @@ impl SentTxs<'_> {
 
     /// Stores a transaction durably, which must happen before it is sent. `payment` is `None` if the same
     /// call has committed it before.
-    pub(super) fn add(&mut self, tx: &SignedTx, payment: Option<NewPayment<'_>>) -> Result<()> {
+    pub(super) fn add(
+        &mut self,
+        tx: &SignedTx,
+        payment: Option<NewPayment<'_>>,
+    ) -> Result<(), CommitError> {
         // The copy changes only after the commit, so it never has a transaction that the journal lacks.
         self.commit(Change { stored: vec![to_stored(tx)], removed: Vec::new(), payment })?;
         self.copy.remove(&tx.id);
@@ -207,7 +211,7 @@ impl SentTxs<'_> {
     }
 
     /// If a commit takes effect although it fails, the next lock finds another revision, and reads again.
-    fn commit(&mut self, mut change: Change<'_>) -> Result<()> {
+    fn commit(&mut self, mut change: Change<'_>) -> Result<(), CommitError> {
         let is_stored = |id: &TxId| change.stored.iter().any(|tx| tx.id == *id);
         // A pruned transaction that this change stores again must stay.
         change.removed.extend(self.copy.pruned.iter().filter(|id| !is_stored(id)));

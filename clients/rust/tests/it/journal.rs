@@ -8,8 +8,8 @@ use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{
-    AccountLock, Change, Client, JobEnding, JobOrder, Journal, MemoryJournal, OpenJob, Result,
-    StoredTx, Wallet,
+    AccountLock, Change, Client, CommitError, JobEnding, JobOrder, Journal, MemoryJournal, OpenJob,
+    Result, StoredTx, Wallet,
 };
 use palisade_sdk_fixtures::fake_node::{FakeNode, problem};
 use serde_json::json;
@@ -143,9 +143,13 @@ impl AccountLock for TestLock<'_> {
         self.txs.transactions()
     }
 
-    fn commit(&mut self, change: &Change<'_>) -> Result<()> {
+    fn commit(&mut self, change: &Change<'_>) -> Result<(), CommitError> {
         let mut state = self.journal.state();
-        state.before_commit.as_mut().map_or(Ok(()), |hook| hook(change))?;
+        state
+            .before_commit
+            .as_mut()
+            .map_or(Ok(()), |hook| hook(change))
+            .map_err(CommitError::NotApplied)?;
         self.txs.commit(change)?;
         state.writes += 1;
         if let Some(payment) = change.payment
@@ -172,7 +176,7 @@ impl AccountLock for TestLock<'_> {
             jobs.for_each(|job| job.open.is_rejected = tx.is_rejected);
         }
         state.is_down = state.is_down_after_commit;
-        if state.loses_answers { Err(unavailable()) } else { Ok(()) }
+        if state.loses_answers { Err(CommitError::InDoubt(unavailable())) } else { Ok(()) }
     }
 }
 
