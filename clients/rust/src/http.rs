@@ -5,7 +5,7 @@ mod connector;
 mod proxies;
 mod tls;
 
-pub(crate) use self::connector::{ConnectError, connect_error};
+pub(crate) use self::connector::{ConnectError, connect_error, has_tls_error};
 pub use self::connector::{agent, describe};
 pub use self::proxies::Proxies;
 pub use self::tls::Tls;

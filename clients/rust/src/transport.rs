@@ -479,12 +479,11 @@ impl Transport {
             format!("{url}: {}", http::describe(error))
         };
         let is_https = url.starts_with("https://");
-        // A plain HTTP request to a TLS port fails as a protocol error; TLS to a plain port fails
-        // with rustls's `InvalidContentType`.
         let code = match error {
+            // This is how a plain HTTP request to a TLS port fails.
             ureq::Error::Protocol(_) if !is_https => ErrorCode::ApiScheme,
-            _ if is_https && text.contains("certificate") => ErrorCode::ApiUntrusted,
-            _ if is_https && text.contains("InvalidContentType") => ErrorCode::ApiScheme,
+            _ if is_https && http::has_tls_error(error, is_untrusted) => ErrorCode::ApiUntrusted,
+            _ if is_https && http::has_tls_error(error, is_plain_port) => ErrorCode::ApiScheme,
             _ => ErrorCode::ApiUnreachable,
         };
         let problem = Problem::new(code, text);
@@ -493,6 +492,14 @@ impl Transport {
             _ => problem,
         }
     }
+}
+
+const fn is_untrusted(error: &rustls::Error) -> bool {
+    matches!(error, rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
+}
+
+const fn is_plain_port(error: &rustls::Error) -> bool {
+    matches!(error, rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType))
 }
 
 const fn connect_hint(error: &ConnectError) -> &'static str {

@@ -42,10 +42,10 @@ pub fn agent(config: Config, proxies: Proxies, connect_timeout: Duration) -> Age
 pub(crate) enum ConnectError {
     #[error(transparent)]
     Name(#[from] ResolveError),
-    #[error("through the proxy {proxy}: {cause}")]
-    Proxy { proxy: String, cause: String },
-    #[error("{first}; {second}")]
-    BothRoutes { first: String, second: String },
+    #[error("through the proxy {proxy}: {}", describe(.cause))]
+    Proxy { proxy: String, cause: Box<Error> },
+    #[error("{}; {}", describe(.first), describe(.second))]
+    BothRoutes { first: Box<Error>, second: Box<Error> },
     #[error("{}", unusable(.0))]
     Unusable(&'static str),
 }
@@ -60,6 +60,21 @@ impl From<ConnectError> for Error {
 pub(crate) fn connect_error(error: &Error) -> Option<&ConnectError> {
     let Error::Io(error) = error else { return None };
     error.get_ref()?.downcast_ref()
+}
+
+/// Whether TLS has failed in a way that `is_cause` accepts, on any of the routes that were tried.
+pub(crate) fn has_tls_error(error: &Error, is_cause: fn(&rustls::Error) -> bool) -> bool {
+    match (connect_error(error), error) {
+        (Some(ConnectError::Proxy { cause, .. }), _) => has_tls_error(cause, is_cause),
+        (Some(ConnectError::BothRoutes { first, second }), _) => {
+            has_tls_error(first, is_cause) || has_tls_error(second, is_cause)
+        }
+        (_, Error::Rustls(error)) => is_cause(error),
+        (_, Error::Io(error)) => {
+            error.get_ref().and_then(|it| it.downcast_ref()).is_some_and(is_cause)
+        }
+        _ => false,
+    }
 }
 
 /// The text of an error of such an agent.
@@ -145,7 +160,7 @@ impl Router {
                 Route::Direct => self.connect_directly(&self.direct, target),
                 Route::Through(proxy) => self.connect_through(proxy, target).map_err(|error| {
                     let proxy = format!("{}:{}", proxy.host(), proxy.port());
-                    ConnectError::Proxy { proxy, cause: describe(&error) }.into()
+                    ConnectError::Proxy { proxy, cause: Box::new(error) }.into()
                 }),
                 Route::Unusable(variable) => Err(ConnectError::Unusable(variable).into()),
             };
@@ -156,7 +171,7 @@ impl Router {
                 }
                 (Err(error), None) => error,
                 (Err(second), Some(first)) => {
-                    ConnectError::BothRoutes { first: describe(&first), second: describe(&second) }
+                    ConnectError::BothRoutes { first: Box::new(first), second: Box::new(second) }
                         .into()
                 }
             });
