@@ -65,6 +65,35 @@ const FOLDERS: &[LayeredFolder] = &[
     ),
     // No command imports another.
     ("cli/src/cmd", &["*"]),
+    ("clients/gateway/src", &["shared", "models", "calls", "apis", "server"]),
+    (
+        "clients/gateway/src/apis",
+        &[
+            "decision gateway metadata protocol refused",
+            "cases proofs",
+            "references",
+            "generation tables texts",
+            "inference ranking",
+            "*",
+        ],
+    ),
+    (
+        "clients/rust/src",
+        &[
+            "error",
+            "http testnet wallet",
+            "transport",
+            "admin_socket period upload",
+            "models sources",
+            "signed_tx verifier",
+            "known outcome trusted_history",
+            "journal",
+            "client",
+            "history members params payments trust upgrades",
+            "registry staking",
+            "jobs",
+        ],
+    ),
 ];
 
 pub(crate) fn imports_run_downward(tree: &Tree) -> Vec<Violation> {
