@@ -27,7 +27,7 @@ pub(crate) enum Notation {
 #[derive(Debug)]
 pub(crate) struct Columns {
     table: Table,
-    /// A copy of it needs no name to be hashed again.
+    /// All rows share its names.
     empty_row: Row,
     /// For each column, what [`fold`] makes of its categories. Most batches never need it.
     folded: Vec<OnceLock<Vec<Option<String>>>>,
@@ -52,15 +52,17 @@ impl Columns {
         record: &Record,
         notation: Notation,
     ) -> Result<Row, Cause> {
-        let mut row = self.empty_row.clone();
-        for (index, (value, position)) in row.values_mut().zip(&layout.inputs).enumerate() {
-            *value = self.value(index, record.cell(*position), notation)?;
-            self.table.encode_value(index, value).map_err(|refusal| Cause::Value {
+        let mut values = Vec::with_capacity(self.empty_row.len());
+        // A card that has a column twice, which validators refuse, has fewer names than inputs.
+        for (index, position) in (0..self.empty_row.len()).zip(&layout.inputs) {
+            let value = self.value(index, record.cell(*position), notation)?;
+            self.table.encode_value(index, &value).map_err(|refusal| Cause::Value {
                 column: self.table.columns[index].name.clone(),
                 refusal,
             })?;
+            values.push(value);
         }
-        Ok(row)
+        Ok(self.empty_row.with_values(values))
     }
 
     /// A cell that has no meaning in its column stays what it is, for the model to refuse.

@@ -80,8 +80,7 @@ fn fingerprint(body: &RequestBody) -> Digest {
     let RequestBody::Table { row } = body else {
         return sha256(&Request { body: body.clone(), reference: None }.to_bytes());
     };
-    let mut columns: Vec<_> = row.iter().map(|(name, value)| (name, whole(value))).collect();
-    columns.sort_unstable_by_key(|(name, _)| *name);
+    let columns = Vec::from_iter(row.sorted().map(|(name, value)| (name, whole(value))));
     sha256(&serde_json::to_vec(&columns).expect("all keys are strings"))
 }
 

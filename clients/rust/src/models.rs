@@ -25,7 +25,7 @@ use palisade_protocol::manifest::{
 use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
-use palisade_requests::{Card, OUTPUTS_MAX, Request, RequestBody, Tensor};
+use palisade_requests::{Card, JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, Tensor};
 use palisade_terminal::Task;
 
 use crate::error::Result;
@@ -189,10 +189,13 @@ impl ModelHandle {
             self.check_outputs(outputs)?;
         }
         request.check(&self.manifest, card).map_err(|refusal| refused(refusal.message))?;
+        let bytes = request.to_bytes();
+        // The check has seen each value of a row.
+        if matches!(request.body, RequestBody::Table { .. }) && bytes.len() <= JSON_BYTES_MAX {
+            return Ok(());
+        }
         // This finds too much JSON, numbers that are not finite, and elements that do not match a shape.
-        Request::from_bytes(&request.to_bytes())
-            .map(drop)
-            .map_err(|error| refused(error.to_string()))
+        Request::from_bytes(&bytes).map(drop).map_err(|error| refused(error.to_string()))
     }
 
     /// Downloads the manifest of a stored or registered model, and verifies it against the root. There is no search

@@ -169,8 +169,7 @@ impl Request {
     /// It allows for the longest value of each column. A proof shows the limits of its request and its
     /// job, which would otherwise tell how long the other rows are.
     fn fuel_of_row(&self, card: &Card, table: &Table) -> Fuel {
-        let rest =
-            (ROW_FRAME_BYTES + self.reference_bytes()).next_multiple_of(ROW_PADDING_STEP_BYTES);
+        let rest = frame_bytes(self.reference.as_deref()).next_multiple_of(ROW_PADDING_STEP_BYTES);
         let json = (longest_values_bytes(table) + rest) as u64;
         let runs = 1 + table.baseline.as_ref().map_or(0, |_| mixed_rows(table.columns.len()));
         Fuel(sum([
@@ -183,18 +182,12 @@ impl Request {
         ]))
     }
 
-    fn reference_bytes(&self) -> usize {
-        self.reference.as_deref().map_or(0, escaped_bytes)
-    }
-
     /// The length that this request counts for in the size and the fuel of its job, unless it is longer. Both
     /// are public, so the row of a model with a policy counts as the longest that the card allows. For any
     /// other request it is 0.
     #[must_use]
     pub fn padded_bytes(&self, card: &Card) -> u64 {
-        let table = card.table.as_ref().filter(|_| card.policy.is_some());
-        let bytes = |table| longest_values_bytes(table) + ROW_FRAME_BYTES + self.reference_bytes();
-        table.map_or(0, bytes) as u64
+        padded_row_bytes(card, self.reference.as_deref())
     }
 
     /// The part of [`Self::fuel`] that is for the graph and the response.
@@ -303,6 +296,18 @@ pub fn reasons_fuel(table: &Table) -> u64 {
     let mixing = mixed_rows(columns) * (MIXED_ROW_FUEL + MIXED_VALUE_FUEL * columns as u64);
     let listing = REASONS_MAX as u64 * ENTRY_FUEL;
     table.baseline.as_ref().map_or(0, |_| sum([table_fuel(table), mixing, listing]))
+}
+
+/// [`Request::padded_bytes`] of any request with this reference.
+#[must_use]
+pub fn padded_row_bytes(card: &Card, reference: Option<&str>) -> u64 {
+    let table = card.table.as_ref().filter(|_| card.policy.is_some());
+    table.map_or(0, |table| longest_values_bytes(table) + frame_bytes(reference)) as u64
+}
+
+/// The JSON of a request for a row, without its columns.
+fn frame_bytes(reference: Option<&str>) -> usize {
+    ROW_FRAME_BYTES + reference.map_or(0, escaped_bytes)
 }
 
 /// The JSON of a row with the longest value in each column.

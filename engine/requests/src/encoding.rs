@@ -1,13 +1,26 @@
 //! The bytes of requests and responses: a line of JSON, and then the elements of its tensors.
 
 use palisade_primitives::tensor::TENSOR_RANK_MAX;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{Request, RequestBody, Response, Tensor};
+use crate::{Decision, Probability, Reason, Request, RequestBody, Response, Tensor};
 
 /// Maximum length of the JSON of a request.
 pub const JSON_BYTES_MAX: usize = 2 << 20;
+/// What serde writes around the row of a request, up to the value of its reference.
+pub(crate) const BEFORE_ROW: &[u8] = br#"{"task":"table","row":"#;
+pub(crate) const AFTER_ROW: &[u8] = br#","reference":"#;
+const ROW_RESPONSE_START: &[u8] = br#"{"type":"table","#;
+
+/// [`Response::Table`] without its tag. To read an enum with a tag, serde first builds a tree of all values.
+#[derive(Deserialize)]
+struct RowResponse {
+    decision: Option<Decision>,
+    reasons: Option<Vec<Reason>>,
+    labels: Vec<Probability>,
+    value: Option<f32>,
+}
 
 /// Why bytes are not a request or a response.
 #[derive(Debug, Error)]
@@ -25,6 +38,9 @@ pub enum DecodeError {
 impl Request {
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        if let RequestBody::Table { row } = &self.body {
+            return [BEFORE_ROW, row.json(), AFTER_ROW, &to_json(&self.reference), b"}"].concat();
+        }
         append_elements(to_json(self), self.tensors())
     }
 
@@ -71,7 +87,12 @@ impl Response {
     /// If the bytes are not a response that this release knows.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (json, rest) = split(bytes);
-        let mut response: Self = serde_json::from_slice(json)?;
+        let mut response = if json.starts_with(ROW_RESPONSE_START) {
+            let RowResponse { decision, reasons, labels, value } = serde_json::from_slice(json)?;
+            Self::Table { decision, reasons, labels, value }
+        } else {
+            serde_json::from_slice(json)?
+        };
         match &mut response {
             Self::Tensors { tensors, .. } | Self::Embedding { tensors, .. } => {
                 read_elements(rest, tensors)
@@ -97,7 +118,11 @@ pub(crate) fn to_json(value: &impl Serialize) -> Vec<u8> {
 
 /// Splits before the first line feed. Compact JSON has none.
 fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
-    bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len()))
+    // Only tensors have one, and `contains` compares many bytes at a time.
+    if !bytes.contains(&b'\n') {
+        return (bytes, &[]);
+    }
+    bytes.split_at(bytes.iter().take_while(|byte| **byte != b'\n').count())
 }
 
 fn append_elements(mut bytes: Vec<u8>, tensors: &[Tensor]) -> Vec<u8> {

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::json::unique_keys;
 use crate::{Card, Chat, Json, Message, MessageRole, Row, Task, Tensor, ToolChoice, Tools};
 
 /// One question to a model, which runs apart from the other requests of its job.
@@ -54,7 +53,6 @@ pub enum RequestBody {
     },
     Generation(Box<Generation>),
     Table {
-        #[serde(deserialize_with = "unique_keys")]
         row: Row,
     },
 }

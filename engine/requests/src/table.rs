@@ -9,16 +9,12 @@ use indexmap::IndexMap;
 use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Json, Range, RequestRefusal, unique_keys};
+use crate::{Json, Range, RequestRefusal, Row, unique_keys};
 
 /// Maximum number of columns of a table.
 pub const COLUMNS_MAX: usize = 1_024;
 /// So many names or categories are listed in an error.
 const LISTED_MAX: usize = 12;
-
-/// The values of a request by the names of their columns, in any order. `null` is a missing value.
-/// Read a user's row as a [`Json`] or with [`unique_keys`], which refuse a column that is there twice.
-pub type Row = IndexMap<String, Json>;
 
 /// The part of a card that describes the rows of a model, and its answers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -99,18 +95,31 @@ impl Table {
     /// For the first column that is unknown or absent, or does not have such a value.
     pub fn encode(&self, row: &Row) -> Result<Vec<f64>, RequestRefusal> {
         let names = || self.columns.iter().map(|column| &column.name);
+        let is_in_order = row.keys().eq(names());
         // A misspelt name is also an absent one, and is the more helpful of the two.
-        if row.len() != self.columns.len() || !names().all(|name| row.contains_key(name)) {
+        if !is_in_order {
             let known = BTreeSet::from_iter(names());
             if let Some(name) = row.keys().find(|name| !known.contains(name)) {
                 return Err(refusal(name, &format!("is unknown; the model has {}", list(names()))));
             }
         }
-        let encode = |(position, name): (usize, &String)| {
-            let value = row.get(name).ok_or_else(|| refusal(name, "is absent"))?;
-            self.encode_value(position, value)
-        };
-        names().enumerate().map(encode).collect()
+        let mut in_order = row.values();
+        let mut numbers = Vec::with_capacity(self.columns.len());
+        for (column, range) in self.columns_with_ranges() {
+            let value = if is_in_order { in_order.next() } else { row.get(&column.name) };
+            let value = value.ok_or_else(|| refusal(&column.name, "is absent"))?;
+            numbers.push(column.encode_within(range, value)?);
+        }
+        Ok(numbers)
+    }
+
+    /// An import lists the ranges in the order of the columns, which spares hashing their names.
+    pub(crate) fn columns_with_ranges(&self) -> impl Iterator<Item = (&Column, Option<&Range>)> {
+        let mut listed = self.ranges.iter().peekable();
+        self.columns.iter().map(move |column| {
+            let next = listed.next_if(|(name, _)| **name == column.name).map(|(_, range)| range);
+            (column, next.or_else(|| self.ranges.get(&column.name)))
+        })
     }
 
     /// The part of [`Self::encode`] for the column at this position.
@@ -122,13 +131,7 @@ impl Table {
     /// If the table has no such position.
     pub fn encode_value(&self, position: usize, value: &Json) -> Result<f64, RequestRefusal> {
         let column = &self.columns[position];
-        let number = column.encode(value).map_err(|why| refusal(&column.name, &why))?;
-        match self.ranges.get(&column.name) {
-            Some(range) if *value != Json::Null && !range.contains(number) => {
-                Err(refusal(&column.name, &format!("takes {range}, not {value}")))
-            }
-            _ => Ok(number),
-        }
+        column.encode_within(self.ranges.get(&column.name), value)
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
@@ -159,6 +162,20 @@ impl Column {
     #[must_use]
     pub fn categories(&self) -> &[Json] {
         if let ColumnKind::Category { categories } = &self.kind { categories } else { &[] }
+    }
+
+    pub(crate) fn encode_within(
+        &self,
+        range: Option<&Range>,
+        value: &Json,
+    ) -> Result<f64, RequestRefusal> {
+        let number = self.encode(value).map_err(|why| refusal(&self.name, &why))?;
+        match range {
+            Some(range) if *value != Json::Null && !range.contains(number) => {
+                Err(refusal(&self.name, &format!("takes {range}, not {value}")))
+            }
+            _ => Ok(number),
+        }
     }
 
     /// The error completes a sentence about the column.

@@ -1,9 +1,9 @@
-//! The task `table`: turns one row into numbers, and the graph's output into labels or a value. If the card
-//! has a policy, it adds the decision and its reasons.
+//! The task `table`: runs the graph on the numbers of a row, and turns its output into labels or a value. If
+//! the card has a policy, it adds the decision and its reasons.
 
 use palisade_onnx::Tensor;
 use palisade_requests::cost::{decision_fuel, reasons_fuel, table_fuel};
-use palisade_requests::{Policy, Probability, Reason, RequestError, Response, Row, Table, ports};
+use palisade_requests::{Policy, Probability, Reason, RequestError, Response, Table, ports};
 
 use crate::context::{RequestContext, RequestFailure};
 use crate::encoder::{charge_entry, finite_numbers};
@@ -17,11 +17,10 @@ pub(crate) fn respond(
     context: &mut RequestContext<'_>,
     table: &Table,
     policy: Option<&Policy>,
-    row: &Row,
+    numbers: &[f64],
 ) -> Result<Response, RequestFailure> {
     context.charge(table_fuel(table))?;
-    let numbers = table.encode(row)?;
-    let scores = score_row(context, table, &numbers)?;
+    let scores = score_row(context, table, numbers)?;
     let mut labels = Vec::new();
     for (label, &score) in table.labels.iter().zip(&scores) {
         charge_entry(context, label)?;
@@ -38,7 +37,7 @@ pub(crate) fn respond(
     let judged = table.labels.iter().position(|label| Some(label) == policy.label.as_ref());
     let judged = judged.unwrap_or(0);
     // A favourable row needs no reasons, but would be recognised by the fuel that it saves.
-    let reasons = find_reasons(context, table, policy, judged, &numbers)?;
+    let reasons = find_reasons(context, table, policy, judged, numbers)?;
     let reasons = reasons.filter(|_| !policy.is_most_favourable(scores[judged]));
     Ok(Response::Table { decision: Some(policy.decide(scores[judged])), reasons, labels, value })
 }
@@ -83,7 +82,7 @@ fn find_reasons(
     })?;
     let reason = |at: usize| {
         let column = table.columns[at].name.clone();
-        Reason { baseline: baseline[&column].clone(), column }
+        Reason { baseline: baseline[column.as_str()].clone(), column }
     };
     Ok(Some(columns.into_iter().map(reason).collect()))
 }

@@ -4,9 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL};
+use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, padded_row_bytes};
 use palisade_requests::{
-    Card, JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
+    Card, CodedRow, JSON_BYTES_MAX, OUTPUTS_MAX, Request, RequestBody, RequestError, Response, Task,
 };
 use palisade_text::Text;
 
@@ -38,6 +38,15 @@ pub(crate) fn respond(
     context.charge(count_nested(&bytes[..json]) * NESTED_FUEL)?;
     context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
     context.require_memory(bytes.len() as u64)?;
+    let columns = card.and_then(|card| card.table.as_ref());
+    let policy = card.and_then(|card| card.policy.as_ref());
+    if let Some(table) = columns
+        && let Some(CodedRow { numbers, reference }) = CodedRow::read(table, bytes)
+    {
+        charge_padding(context, card, reference.as_deref(), json)?;
+        let response = table::respond(context, table, policy, &numbers)?;
+        return encode_answer(context, card, &response);
+    }
     let request = Request::from_bytes(bytes)
         .map_err(|error| RequestFailure::new(RequestError::Malformed, error))?;
     if let RequestBody::Tensors { outputs, .. } = &request.body {
@@ -50,18 +59,34 @@ pub(crate) fn respond(
     if let RequestBody::Tensors { tensors, outputs } = request.body {
         return tensor::respond(context, tensors, &outputs, model_task);
     }
-    // A short row pays as much as a long one, so that the job's public fuel says nothing about it.
-    let padding = card.map_or(0, |card| request.padded_bytes(card)).saturating_sub(json as u64);
-    context.charge(padding * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL))?;
-    let columns = card.and_then(|card| card.table.as_ref());
-    let policy = card.and_then(|card| card.policy.as_ref());
+    charge_padding(context, card, request.reference.as_deref(), json)?;
     let response = match (&request.body, columns, card.zip(text)) {
         (RequestBody::Table { row }, Some(table), _) => {
-            table::respond(context, table, policy, row)?
+            table::respond(context, table, policy, &table.encode(row)?)?
         }
         (_, _, Some((card, text))) => catching_panics(context, TextModel { card, text }, &request)?,
         _ => return Err(RequestError::WrongTask { model_task }.into()),
     };
+    encode_answer(context, card, &response)
+}
+
+/// A short row pays as much as a long one, so that the job's public fuel says nothing about it.
+fn charge_padding(
+    context: &mut RequestContext<'_>,
+    card: Option<&Card>,
+    reference: Option<&str>,
+    json_bytes: usize,
+) -> Result<(), RequestError> {
+    let padded_bytes = card.map_or(0, |card| padded_row_bytes(card, reference));
+    let padding = padded_bytes.saturating_sub(json_bytes as u64);
+    context.charge(padding * (REQUEST_BYTE_FUEL + JSON_BYTE_FUEL))
+}
+
+fn encode_answer(
+    context: &mut RequestContext<'_>,
+    card: Option<&Card>,
+    response: &Response,
+) -> Result<Vec<u8>, RequestFailure> {
     let bytes = response.to_bytes();
     context.charge_response(bytes.len() as u64)?;
     context.pad_response(bytes.len() as u64, card.map_or(0, |card| response.padded_bytes(card)))?;

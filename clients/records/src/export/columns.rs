@@ -3,7 +3,8 @@
 
 use std::borrow::Cow;
 
-use palisade_requests::{Json, Row};
+use indexmap::IndexMap;
+use palisade_requests::Json;
 use serde::Serialize;
 
 use super::InputColumns;
@@ -28,7 +29,7 @@ struct Columns<'a> {
     state: Vec<&'static str>,
     id: Vec<String>,
     #[serde(flatten)]
-    inputs: Row,
+    inputs: IndexMap<String, Json>,
 }
 
 pub(super) fn line(rows: &[TableRow], inputs: Option<&InputColumns>) -> Result<Vec<u8>> {

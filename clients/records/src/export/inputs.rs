@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use indexmap::{IndexMap, IndexSet};
 use palisade_api::{ErrorCode, Problem};
-use palisade_requests::{Json, Request, RequestError, Row};
+use palisade_requests::{Json, Request, RequestError};
 use serde::{Deserialize, Serialize};
 
 use super::scan::{TableRow, TableScan};
@@ -19,7 +20,7 @@ const INPUT: &str = "input";
 #[expect(missing_debug_implementations, reason = "it holds applicants' data")]
 pub enum Inputs {
     /// Of a table model.
-    Row(Row),
+    Row(IndexMap<String, Json>),
     /// Of any other: its only text, or else its texts or its chat as JSON. `None` for tensors.
     Text(Option<String>),
 }
@@ -28,7 +29,7 @@ pub enum Inputs {
 #[derive(Deserialize, Serialize)]
 struct GivenMembers {
     #[serde(skip_serializing)]
-    row: Option<Row>,
+    row: Option<IndexMap<String, Json>>,
     #[serde(skip_serializing)]
     prompt: Option<Json>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,21 +64,21 @@ impl Inputs {
 #[derive(Debug, Default)]
 pub struct InputColumns {
     has_text: bool,
-    /// In the order of their appearance. The values are null.
-    row: Row,
+    /// In the order of their appearance.
+    row: IndexSet<String>,
 }
 
 impl InputColumns {
     /// Adds the columns that these inputs need.
     pub fn add(&mut self, inputs: &Inputs) {
         match inputs {
-            Inputs::Row(row) => self.row.extend(row.keys().map(|name| (name.clone(), Json::Null))),
+            Inputs::Row(row) => self.row.extend(row.keys().cloned()),
             Inputs::Text(_) => self.has_text = true,
         }
     }
 
     pub fn names(&self) -> impl Iterator<Item = String> {
-        let of_rows = self.row.keys().map(|name| format!("{INPUT}.{name}"));
+        let of_rows = self.row.iter().map(|name| format!("{INPUT}.{name}"));
         self.has_text.then(|| INPUT.to_owned()).into_iter().chain(of_rows)
     }
 
@@ -133,7 +134,7 @@ impl InputColumns {
     pub(super) fn cells_of(&self, row: &TableRow) -> Result<Vec<Json>> {
         let inputs = row.inputs();
         let has_columns = match &inputs {
-            Some(Inputs::Row(values)) => values.keys().all(|name| self.row.contains_key(name)),
+            Some(Inputs::Row(values)) => values.keys().all(|name| self.row.contains(name)),
             Some(Inputs::Text(_)) => self.has_text,
             None => true,
         };

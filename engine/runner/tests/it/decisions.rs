@@ -124,7 +124,7 @@ fn a_card_with_a_wrong_policy_or_baseline_is_refused() {
     let changes: [fn(&mut Card); 3] = [
         |card| card.policy = None,
         |card| card.policy.as_mut().unwrap().label = Some("bad".into()),
-        |card| card.table.as_mut().unwrap().baseline = Some(Row::new()),
+        |card| card.table.as_mut().unwrap().baseline = Some(Row::default()),
     ];
     for change in changes {
         let report = with_card(job_of(&[APPROVED]), change).run();

@@ -1,7 +1,7 @@
 //! Runs `examples/wine`, a classifier for the rows of a table, as the Python package has imported it.
 
 use palisade_model_files::npy::read;
-use palisade_requests::{Card, Json, Request, RequestBody, RequestError, Response, Task};
+use palisade_requests::{Card, Json, Request, RequestBody, RequestError, Response, Row, Task};
 
 use crate::support::{TestJob, error, manifest_of, run};
 
@@ -41,7 +41,7 @@ fn the_wine_model_predicts_the_expected_labels() {
 #[test]
 fn a_response_is_the_same_alone_and_among_others_of_which_one_fails() {
     let mut requests = samples();
-    requests.insert(7, RequestBody::Table { row: [].into() }.into());
+    requests.insert(7, RequestBody::Table { row: Row::default() }.into());
     let together = responses(&requests);
     assert!(matches!(together[7], Response::Error(RequestError::Invalid { .. })));
     for (request, response) in requests.into_iter().zip(together) {
