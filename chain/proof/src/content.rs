@@ -72,9 +72,11 @@ impl Warning {
     /// Both must be bytes that the engine has read or written. `request` is `None` if it is withheld.
     #[must_use]
     pub fn of_exchange(request: Option<&[u8]>, response: &[u8]) -> Vec<Self> {
-        let exchange = DisclosedExchange::without_tensors(request, response);
+        // A row is read whole and its answer is no text, so the many of a batch need no parsing.
+        let is_row = response.starts_with(br#"{"type":"table","#);
+        let exchange = (!is_row).then(|| DisclosedExchange::without_tensors(request, response));
         let withheld = request.is_none().then_some(Self::RequestWithheld);
-        withheld.into_iter().chain(warnings_of_answer(&exchange)).collect()
+        withheld.into_iter().chain(exchange.iter().flat_map(warnings_of_answer)).collect()
     }
 
     /// The few words that name it in a headline. `None` if it leaves a proof conclusive.

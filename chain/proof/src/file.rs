@@ -27,6 +27,8 @@ const SCHEMA: &str = "palisade.proof/1";
 const CHARSET: &str = "\u{e9}  e\u{301}\u{1f512}";
 /// The most that a forged length in a binary part can allocate.
 const ALLOCATION_BYTES_MAX: usize = 1 << 20;
+/// Enough for a row or a short text, whose part then need not grow while it is written.
+const REQUEST_PART_BYTES_USUAL: usize = 2 << 10;
 
 impl Proof {
     /// Reads a proof file, and checks that its parts match each other. Only [`crate::verify()`] shows
@@ -94,7 +96,7 @@ impl Proof {
     /// The beginning of the file, with all that differs between the requests of a job.
     #[must_use]
     pub fn request_part(&self) -> String {
-        let mut file = String::new();
+        let mut file = String::with_capacity(REQUEST_PART_BYTES_USUAL);
         write_request_part(&mut file, self.disclosure(), FileLayout::Indented);
         file
     }
@@ -190,13 +192,19 @@ impl MemberWriter<'_> {
         self.begin(name);
         let file = &mut *self.file;
         let start = file.len();
-        for character in text.chars() {
+        let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
+        let mut rest = text;
+        loop {
+            let (plain, after) = rest.split_at(rest.bytes().take_while(is_plain).count());
+            file.push_str(plain);
+            let mut characters = after.chars();
+            let Some(character) = characters.next() else { break };
+            rest = characters.as_str();
             match character {
                 '"' | '\\' => {
                     file.push('\\');
                     file.push(character);
                 }
-                ' '..='~' => file.push(character),
                 _ if is_hidden(character) => {
                     let mut units = [0; 2];
                     let units = character.encode_utf16(&mut units);

@@ -4,13 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use palisade_primitives::digest::Digest;
-use palisade_primitives::job_files::{ResponseRecord, decode_input, decode_output, result_root};
+use palisade_primitives::job_files::{
+    ResponseRecord, decode_input, decode_output, leaf, response_hash, result_root,
+};
 use palisade_primitives::job_secret::JobSecret;
 use palisade_primitives::manifest::InputManifest;
 use palisade_primitives::merkle::MerkleTree;
 
 use crate::failure::{Failure, ProofPart};
-use crate::leaves::RequestHalf;
+use crate::leaves::{Halves, JobLeaves, RequestHalf, ResponseHalf};
 use crate::proof::{Disclosure, Proof, RequestLeaf, require};
 
 /// The verified files of a job, without its secret. Its tree is built once, and clones share it.
@@ -25,8 +27,8 @@ pub struct JobProofs {
 
 struct ResponseOfJob {
     request_hash: Digest,
-    salt: Digest,
-    bytes: Vec<u8>,
+    response_hash: Digest,
+    half: ResponseHalf,
 }
 
 impl JobProofs {
@@ -36,13 +38,17 @@ impl JobProofs {
     /// [`Failure::Altered`] if the output is not that job's.
     pub fn new(job: Proof, output: &[u8]) -> Result<Self, Failure> {
         let records = decode_output(output).map_err(|_| Failure::Altered(ProofPart::Output))?;
-        let responses = records.iter().map(|&ResponseRecord { request_hash, salt, bytes }| {
-            ResponseOfJob { request_hash, salt, bytes: bytes.to_vec() }
-        });
+        let response = |ResponseRecord { request_hash, salt, bytes }| ResponseOfJob {
+            request_hash,
+            response_hash: response_hash(&salt, bytes),
+            half: ResponseHalf { salt, bytes: bytes.to_vec() },
+        };
+        let responses: Arc<[ResponseOfJob]> = records.into_iter().map(response).collect();
+        let leaves = responses.iter().map(|it| leaf(&it.request_hash, &it.response_hash));
         let proofs = Self {
             job: job.disclosing(None),
-            tree: Arc::new(MerkleTree::new(records.iter().map(ResponseRecord::leaf).collect())),
-            responses: responses.collect(),
+            tree: Arc::new(MerkleTree::new(leaves.collect())),
+            responses,
             requests: Arc::default(),
         };
         let root = result_root(proofs.count(), &proofs.tree.root());
@@ -86,7 +92,22 @@ impl JobProofs {
     /// The bytes of one response; `None` if the job has no such request.
     #[must_use]
     pub fn response(&self, index: u32) -> Option<&[u8]> {
-        Some(&self.responses.get(usize::try_from(index).ok()?)?.bytes)
+        Some(&self.responses.get(usize::try_from(index).ok()?)?.half.bytes)
+    }
+
+    /// With [`Self::halves`], all that a [`ProofBuilder`](crate::ProofBuilder) needs to make any proof later.
+    #[must_use]
+    pub fn leaves(&self) -> JobLeaves {
+        let hashes = self.responses.iter().map(|it| [it.request_hash, it.response_hash]);
+        JobLeaves::of_all(self.count(), hashes)
+    }
+
+    /// What the proof of each request discloses, in their order.
+    pub fn halves(&self) -> impl Iterator<Item = Halves> {
+        self.responses.iter().enumerate().map(|(at, response)| Halves {
+            request: self.requests.get(at).cloned(),
+            response: Some(response.half.clone()),
+        })
     }
 
     /// The proof of one request; `None` if the job has no such request.
@@ -101,11 +122,11 @@ impl JobProofs {
                 count: self.count(),
                 siblings: self.tree.path(index.into())?,
                 request: request.map_or(response.request_hash, |request| request.salt),
-                response: response.salt,
+                response: response.half.salt,
                 limits: request.map(|request| request.limits),
             },
             request: request.map(|request| request.bytes.clone()),
-            response: Some(response.bytes.clone()),
+            response: Some(response.half.bytes.clone()),
         })))
     }
 }

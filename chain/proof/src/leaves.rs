@@ -123,6 +123,11 @@ impl Disclosure {
 }
 
 impl JobLeaves {
+    /// With all leaves, no sibling is needed.
+    pub(crate) fn of_all(count: u32, hashes: impl Iterator<Item = HalfHashes>) -> Self {
+        Self { count, hashes: (0..count).zip(hashes).collect(), siblings: BTreeMap::new() }
+    }
+
     /// Adds the leaf of a proof, whichever halves it has.
     ///
     /// # Errors

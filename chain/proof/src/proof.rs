@@ -1,6 +1,7 @@
 //! [`Proof`]: a statement, its path to a checkpoint, and what the client discloses.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use palisade_primitives::codec::Canonical;
@@ -20,12 +21,18 @@ use crate::leaves::Halves;
 /// such a proof too. It is true only if its block is in a trusted history ([`crate::verify()`]).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proof {
+    job: Arc<JobPart>,
+    disclosure: Option<Disclosure>,
+}
+
+/// What the proofs of all requests of a job share.
+#[derive(Clone, PartialEq, Eq)]
+struct JobPart {
     statement: Statement,
     path: StatementPath,
     leaf: Digest,
     checkpoint: Checkpoint,
     model: Option<ModelSummary>,
-    disclosure: Option<Disclosure>,
 }
 
 /// The leaf of one request, with the request, its response, both or neither. A leaf alone is what remains
@@ -90,17 +97,19 @@ impl Proof {
             .and_then(|history| Some((history.leaf, history.checkpoint()?)))
             .filter(|_| statement.version == STATEMENT_VERSION)
             .ok_or(Failure::Altered(ProofPart::Statement))?;
-        Ok(Self { statement, path, leaf, checkpoint, model: None, disclosure: None })
+        let job = Arc::new(JobPart { statement, path, leaf, checkpoint, model: None });
+        Ok(Self { job, disclosure: None })
     }
 
     /// Discloses the model's name and origin.
-    pub fn with_model(self, model: ModelSummary) -> Result<Self, Failure> {
-        require(model.reference().model_root() == self.statement.model_root, ProofPart::Model)?;
-        Ok(Self { model: Some(model), ..self })
+    pub fn with_model(mut self, model: ModelSummary) -> Result<Self, Failure> {
+        require(model.reference().model_root() == self.job.statement.model_root, ProofPart::Model)?;
+        Arc::make_mut(&mut self.job).model = Some(model);
+        Ok(self)
     }
 
     pub(crate) fn with_disclosure(self, disclosure: Disclosure) -> Result<Self, Failure> {
-        disclosure.check(self.statement.output_root())?;
+        disclosure.check(self.job.statement.output_root())?;
         Ok(self.disclosing(Some(disclosure)))
     }
 
@@ -147,9 +156,11 @@ impl Proof {
     /// This proof with all that `other` discloses too; `None` if that is for another job or request.
     #[must_use]
     pub fn merged(mut self, other: Self) -> Option<Self> {
-        let is_same = self.statement == other.statement
+        let is_same = self.statement() == other.statement()
             && self.index().zip(other.index()).is_none_or(|(own, other)| own == other);
-        self.model = self.model.or(other.model);
+        if let (None, Some(model)) = (self.model(), other.model()) {
+            Arc::make_mut(&mut self.job).model = Some(model.clone());
+        }
         match (&mut self.disclosure, other.disclosure) {
             (Some(own), Some(Disclosure { leaf, request, response })) => {
                 if request.is_some() {
@@ -170,38 +181,41 @@ impl Proof {
     /// The same proof for the checkpoint to which `path` leads; `None` if that is not a path of this
     /// proof's block.
     #[must_use]
-    pub fn updated(self, path: HistoryPath) -> Option<Self> {
-        let is_own = (path.index, path.leaf) == (self.path.index, self.leaf);
+    pub fn updated(mut self, path: HistoryPath) -> Option<Self> {
+        let is_own = (path.index, path.leaf) == (self.job.path.index, self.job.leaf);
         let checkpoint = path.checkpoint().filter(|_| is_own)?;
-        let path = StatementPath { size: path.size, in_history: path.siblings, ..self.path };
-        Some(Self { path, checkpoint, ..self })
+        let job = Arc::make_mut(&mut self.job);
+        job.path.size = path.size;
+        job.path.in_history = path.siblings;
+        job.checkpoint = checkpoint;
+        Some(self)
     }
 
     #[must_use]
-    pub const fn statement(&self) -> &Statement {
-        &self.statement
+    pub fn statement(&self) -> &Statement {
+        &self.job.statement
     }
 
     #[must_use]
-    pub const fn path(&self) -> &StatementPath {
-        &self.path
+    pub fn path(&self) -> &StatementPath {
+        &self.job.path
     }
 
     /// The hash of its block's leaf in the history.
     #[must_use]
-    pub const fn leaf(&self) -> Digest {
-        self.leaf
+    pub fn leaf(&self) -> Digest {
+        self.job.leaf
     }
 
     /// The checkpoint to which its path leads. Never suggest it to a recipient as the one to trust.
     #[must_use]
-    pub const fn checkpoint(&self) -> Checkpoint {
-        self.checkpoint
+    pub fn checkpoint(&self) -> Checkpoint {
+        self.job.checkpoint
     }
 
     #[must_use]
-    pub const fn model(&self) -> Option<&ModelSummary> {
-        self.model.as_ref()
+    pub fn model(&self) -> Option<&ModelSummary> {
+        self.job.model.as_ref()
     }
 
     pub(crate) const fn disclosure(&self) -> Option<&Disclosure> {
@@ -227,7 +241,7 @@ impl Proof {
     /// `JOB-INDEX`, or the job's id if it proves only the statement.
     #[must_use]
     pub fn id(&self) -> String {
-        let job = self.statement.job;
+        let job = self.job.statement.job;
         self.index().map_or_else(|| job.to_string(), |index| format!("{job}-{index}"))
     }
 
@@ -269,7 +283,7 @@ impl Proof {
 /// Omits what is disclosed, which may be private.
 impl fmt::Debug for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Proof").field("statement", &self.statement).finish_non_exhaustive()
+        f.debug_struct("Proof").field("statement", &self.job.statement).finish_non_exhaustive()
     }
 }
 

@@ -11,12 +11,8 @@ use crate::{Database, Result, calls, private, spending, unanswered};
 /// that the first had not. The job has been paid for, so this may use the reserve of the disk.
 pub(crate) fn close(database: &Database, job: JobId, ending: JobEnding<'_>) -> Result<()> {
     let new = match ending {
-        JobEnding::Answered(result) => {
-            // This is most of the work, and other writers need not wait for it.
-            let mut new = NewRecords::new(result.proven().proof());
-            result.answers().try_for_each(|answer| new.add(answer.known_proof()?))?;
-            new
-        }
+        // Other writers need not wait for this.
+        JobEnding::Answered(result) => NewRecords::of_all(result.proofs()),
         JobEnding::Failed(proven) => NewRecords::new(proven.proof()),
         JobEnding::Unanswered(proven) => {
             let proof = proven.map(ProvenJob::proof);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_proof::{Halves, JobLeaves, Proof};
+use palisade_proof::{Halves, JobLeaves, JobProofs, Proof};
 use serde::Deserialize;
 
 use crate::record::reference_of;
@@ -41,6 +41,15 @@ impl NewRecords {
             contents: BTreeMap::new(),
             is_import: false,
         }
+    }
+
+    /// All requests of a job, without making a proof for any.
+    pub(crate) fn of_all(proofs: &JobProofs) -> Self {
+        let job = proofs.job().statement().job;
+        let content =
+            |(index, halves)| (index, Some(Content::new(RecordId { job, index }, &halves)));
+        let contents = (0..).zip(proofs.halves()).map(content).collect();
+        Self { leaves: proofs.leaves(), contents, ..Self::new(proofs.job()) }
     }
 
     /// As [`Self::new`], for a job that the database may not know.

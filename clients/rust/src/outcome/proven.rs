@@ -50,7 +50,7 @@ impl ProvenJob {
 
     /// What the chain has recorded: client, model, input, outcome and attesters.
     #[must_use]
-    pub const fn statement(&self) -> &Statement {
+    pub fn statement(&self) -> &Statement {
         self.proof.statement()
     }
 
@@ -68,7 +68,7 @@ impl ProvenJob {
 
     /// The id of the job.
     #[must_use]
-    pub const fn job(&self) -> JobId {
+    pub fn job(&self) -> JobId {
         self.statement().job
     }
 
@@ -81,7 +81,7 @@ impl ProvenJob {
 
     /// The most that the job costs its client, without the fee of the transaction that submitted it.
     #[must_use]
-    pub const fn cost(&self) -> Amount {
+    pub fn cost(&self) -> Amount {
         self.statement().cost_max
     }
 

@@ -92,6 +92,12 @@ impl JobResult {
         self.answers().try_for_each(|answer| answer.require().map(drop))
     }
 
+    /// What the proofs of all answers are made of.
+    #[must_use]
+    pub const fn proofs(&self) -> &JobProofs {
+        &self.proofs
+    }
+
     /// The output file, with all responses and their salts.
     #[must_use]
     pub fn blob(&self) -> &[u8] {
@@ -112,13 +118,13 @@ impl JobResult {
 
     /// The id of the job.
     #[must_use]
-    pub const fn job(&self) -> JobId {
+    pub fn job(&self) -> JobId {
         self.proven.job()
     }
 
     /// What the chain has recorded about the job.
     #[must_use]
-    pub const fn statement(&self) -> &Statement {
+    pub fn statement(&self) -> &Statement {
         self.proven.statement()
     }
 }
@@ -190,7 +196,7 @@ impl<'a> VerifiedAnswer<'a> {
 
     /// The id of the job that has answered the request.
     #[must_use]
-    pub const fn job(self) -> JobId {
+    pub fn job(self) -> JobId {
         self.result.job()
     }
 
