@@ -10,10 +10,21 @@ use palisade_sdk::{ModelHandle, Request};
 
 use super::check::BadRow;
 
-/// With this many rows, the cost of a job itself no longer matters.
-const ROWS_MAX: usize = 1_024;
+/// A batch is as large as all before it. Small ones give the first answers early, and spread a short file over
+/// the validators. In the largest, the cost of a job itself no longer matters.
+const ROWS_MIN: usize = 1_024;
+const ROWS_MAX: usize = 4_096;
 /// Long texts and wide rows make a batch shorter, so that all batches under way still fit into memory.
-const BYTES_MAX: usize = 512 << 10;
+const JOB_BYTES_MAX: usize = 1 << 20;
+/// Only one batch runs at a time on this machine, and each starts a sandbox and opens the model.
+const LOCAL_BYTES_MAX: usize = 8 << 20;
+
+/// Where the batches of a command run.
+#[derive(Clone, Copy)]
+pub(super) enum Destination {
+    Jobs,
+    ThisMachine,
+}
 
 pub(super) type Row = Result<(Request, Option<Case>), BadRow>;
 
@@ -90,12 +101,17 @@ pub(super) fn batches<'a>(
     mut rows: impl Iterator<Item = Result<Row>> + 'a,
     model: &'a ModelHandle,
     params: &'a Params,
+    destination: Destination,
 ) -> impl Iterator<Item = Result<Batch>> + 'a {
-    let mut start = 0;
+    let bytes_max = match destination {
+        Destination::Jobs => JOB_BYTES_MAX,
+        Destination::ThisMachine => LOCAL_BYTES_MAX,
+    };
+    let mut start = 0_usize;
     let mut read = move || -> Result<Option<Batch>> {
         let mut batch = Batch { start, ..Batch::default() };
         let mut bytes = 0;
-        while batch.len() < ROWS_MAX && bytes < BYTES_MAX {
+        while batch.len() < start.clamp(ROWS_MIN, ROWS_MAX) && bytes < bytes_max {
             let Some(row) = rows.next().transpose()? else { break };
             // Tensors come from the arguments, and share one trial run.
             let counted = row.as_ref().ok().filter(|(it, _)| it.body.task() != Task::Tensors);

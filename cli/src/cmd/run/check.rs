@@ -10,7 +10,7 @@ use palisade_sdk::{ModelHandle, Request};
 use palisade_terminal::Task;
 use serde::Serialize;
 
-use super::batch::{self, Batch, Row};
+use super::batch::{self, Batch, Destination, Row};
 use super::file_options::advice;
 use super::inputs::{InputFile, damaged};
 use super::references;
@@ -135,7 +135,15 @@ pub(super) fn check<'a>(
 
 impl CheckedInput<'_> {
     pub(super) fn batches<'a>(&'a self, params: &'a Params) -> impl Iterator<Item = Result<Batch>> {
-        batch::batches(self.rows(), self.model, params)
+        batch::batches(self.rows(), self.model, params, Destination::Jobs)
+    }
+
+    /// As [`Self::batches`], for a run on this machine.
+    pub(super) fn local_batches<'a>(
+        &'a self,
+        params: &'a Params,
+    ) -> impl Iterator<Item = Result<Batch>> {
+        batch::batches(self.rows(), self.model, params, Destination::ThisMachine)
     }
 
     /// All rows at once.

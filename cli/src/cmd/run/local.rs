@@ -85,7 +85,7 @@ pub(super) fn run(context: &Context, args: &RunArgs, input: &CheckedInput<'_>) -
         Ok(end) => ControlFlow::Continue(Ok(end)),
         Err(error) => ControlFlow::Break(Err(error)),
     };
-    in_order(input.batches(&params), BATCHES_AT_ONCE, work, |end| match end {
+    in_order(input.local_batches(&params), BATCHES_AT_ONCE, work, |end| match end {
         // Answers after a gap could be taken for those of the missing rows.
         _ if obstacle.is_some() => {}
         Ok(end) => {
