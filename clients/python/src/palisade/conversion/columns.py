@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -125,8 +126,27 @@ class Table:
         values = map(Column.values, self.columns, matrix.T)
         return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
 
+    def json_lines(self, matrix: Array) -> Iterator[str]:
+        """Yields each of `rows` as a line of JSON.
+
+        Probes repeat the values of the sample, so each distinct value is formatted only once.
+        """
+        members = []
+        for column, numbers in zip(self.columns, matrix.T, strict=True):
+            codes, distinct = pd.factorize(numbers, use_na_sentinel=False)
+            name = json.dumps(column.name)
+            values = column.values(distinct)
+            # A category may have a comma, and a number has none.
+            texts = map(json.dumps, values) if column.categories else _numbers_as_json(values)
+            members.append(np.array([f"{name}:{text}" for text in texts], object)[codes])
+        return ("{" + ",".join(row.tolist()) + "}\n" for row in np.column_stack(members))
+
     def variants(self, columns: Array | int, values: Array, bases: Array | int = 0) -> Array:
         """Returns a row for each value: the sample's row `bases`, with the value in `columns`."""
         matrix: Array = self.matrix[np.broadcast_to(bases, len(values))]
         matrix[np.arange(len(values)), columns] = values
         return matrix
+
+
+def _numbers_as_json(values: list[Any]) -> list[str]:
+    return json.dumps(values)[1:-1].split(", ")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
@@ -25,8 +26,8 @@ from palisade.tensors import Array
 
 _LOG = logging.getLogger("palisade")
 _CARD_BYTES = 128 * 1024
-_ROWS_PER_RUN = 16_384
-_VALUES_PER_RUN = 250_000
+# Each run loads the model. Only the widest need a second, so that their file stays below 400 MB.
+_VALUES_PER_RUN = 12_000_000
 _EXAMPLES_SHOWN = 3
 # It covers the digits that the figures of the fuel add to the card.
 _SETUP_FUEL_MARGIN = 100_000
@@ -344,14 +345,12 @@ class Export:
 
     def _run(self, matrix: Array) -> tuple[Outcomes, int]:
         """Returns the outcomes in Palisade's engine, and the fuel that it used."""
-        requests = self._path.with_name("requests.jsonl")
-        rows_per_run = min(_ROWS_PER_RUN, _VALUES_PER_RUN // matrix.shape[1])
+        requests = self._path.with_name("rows.jsonl")
         responses = []
         fuel = 0
-        for start in range(0, len(matrix), rows_per_run):
-            rows = self._table.rows(matrix[start : start + rows_per_run])
-            lines = (json.dumps({"task": "table", "row": row}) + "\n" for row in rows)
-            requests.write_text("".join(lines))
+        for part in np.array_split(matrix, math.ceil(matrix.size / _VALUES_PER_RUN)):
+            with requests.open("w") as file:
+                file.writelines(self._table.json_lines(part))
             report = run_command("run", "--local", str(self._path), f"--requests={requests}")
             fuel += int(report["fuel"])
             responses += [result.get("response") or {} for result in report["results"]]
