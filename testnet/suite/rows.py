@@ -1,0 +1,304 @@
+"""Measures what the rows of a table cost, beside release 0.3.
+
+    python3 testnet/suite/rows.py PALISADE [OLD_PALISADE] [--rows N] [--only NAME...]
+
+Build both binaries with the same profile. Each gets its own Python package, the old one from git,
+and a new testnet of four that shares its cores with the client. Every row has a reference, and is
+recorded in a new SQLite database. Prints a Markdown table, and fails if a target is missed.
+"""
+
+import argparse
+import contextlib
+import csv
+import json
+import logging
+import os
+import pathlib
+import pickle
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+import lightgbm
+import local_net
+import numpy as np
+import pandas as pd
+
+OLD_COMMIT = "28159825"
+PACKAGE = "clients/python/src"
+# The old command puts a whole file into one job, so it gets the rows in several files.
+OLD_FILE_ROWS = 16_000
+NARROW_COLUMNS = 12
+WIDE_COLUMNS = 200
+# A wide row stands for this many narrow ones.
+WIDE_ROW_WEIGHT = 16
+CALL_ROWS = 1_000
+CALLERS = 16
+COMMAND_MIB_MAX = 256
+Figures = dict[str, float]
+
+
+@dataclass(frozen=True)
+class Target:
+    title: str
+    figure: str
+    gain_min: float
+
+
+TARGETS = {
+    "map": Target("rows a second through `map`", "rate", 3),
+    "csv": Target("rows a second from a CSV file", "rate", 3),
+    "http": Target(f"rows a second in HTTP calls of {CALL_ROWS:,}", "rate", 3),
+    "wide": Target(f"CPU of client and gateway for {WIDE_COLUMNS} columns, µs", "client_us", 3),
+    "import": Target(f"importing 1,000 trees on {WIDE_COLUMNS} columns, s", "seconds", 2),
+}
+
+
+def applicants(count: int, columns: int, prefix: str = "") -> pd.DataFrame:
+    """Amounts, ratios with all their digits, and one category. `prefix` begins the references."""
+    random = np.random.default_rng(count)
+    frame = pd.DataFrame(
+        {
+            f"value_{at}": random.integers(0, 90_000, count) if at % 2 else random.random(count)
+            for at in range(columns - 1)
+        }
+    )
+    kinds = ["own", "rent", "free"]
+    more: dict[str, Any] = {"housing": pd.Categorical(random.choice(kinds, count), kinds)}
+    if prefix:
+        more["reference"] = [f"{prefix}-{number}" for number in range(count)]
+    return frame.assign(**more)
+
+
+def trained(columns: int, trees: int, folder: pathlib.Path) -> tuple[Any, pd.DataFrame]:
+    """Returns a classifier and a sample. Both releases get the same."""
+    file = folder / f"{columns}-{trees}.pickle"
+    frame = applicants(2_000, columns)
+    if not file.exists():
+        noise = np.random.default_rng(0).normal(0, 0.5, len(frame))
+        is_bad = frame.value_0 - frame.value_2 + 0.3 * (frame.housing == "rent") + noise > 0
+        # A tree sees only a few columns, so that training takes seconds.
+        options = {"learning_rate": 0.02, "colsample_bytree": NARROW_COLUMNS / columns}
+        model = lightgbm.LGBMClassifier(n_estimators=trees, n_jobs=1, verbose=-1, **options)
+        file.write_bytes(pickle.dumps(model.fit(frame, is_bad)))
+    return pickle.loads(file.read_bytes()), frame
+
+
+def peak_mib(pid: int) -> float:
+    """Zero once it has ended. `getrusage` would also count the process that has forked it."""
+    lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
+    return sum(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmHWM:"))
+
+
+def family_cpu_seconds() -> float:
+    return float(sum(local_net.cpu_seconds_by_process([os.getpid()]).values()))
+
+
+@dataclass
+class Bench:
+    """Measures one release, whose package this process imports."""
+
+    net: Any
+    folder: pathlib.Path
+    rows: int
+    file_rows: int
+
+    def timed(self, rows: int, work: Callable[[], object]) -> Figures:
+        client = family_cpu_seconds()
+        nodes = self.net.cpu_seconds()
+        start = time.perf_counter()
+        work()
+        seconds = time.perf_counter() - start
+        return {
+            "seconds": seconds,
+            "rate": rows / seconds,
+            "client_us": 1e6 * (family_cpu_seconds() - client) / rows,
+            "nodes_us": 1e6 * (self.net.cpu_seconds() - nodes) / rows,
+        }
+
+    def imported(self, columns: int, trees: int) -> str:
+        from palisade import import_model
+
+        model, sample = trained(columns, trees, self.folder)
+        name = f"trees-{columns}-{trees}"
+        import_model(model, sample=sample, name=name, labels=["good", "bad"])
+        return name
+
+    def pushed(self, columns: int) -> str:
+        name = self.imported(columns, 100)
+        self.net.palisade("model", "push", name)
+        return name
+
+    def mapped(self, columns: int, rows: int) -> Figures:
+        from palisade import Client
+
+        model = self.pushed(columns)
+        frame = applicants(rows, columns, "map")
+        with Client.testnet(directory=self.net.folder) as client:
+            client.map(model, applicants(8, columns, "warm"))
+            return self.timed(rows, lambda: [it.labels for it in client.map(model, frame)])
+
+    def measure_map(self) -> Figures:
+        return self.mapped(NARROW_COLUMNS, self.rows)
+
+    def measure_wide(self) -> Figures:
+        return self.mapped(WIDE_COLUMNS, self.rows // WIDE_ROW_WEIGHT)
+
+    def measure_import(self) -> Figures:
+        trained(WIDE_COLUMNS, 1_000, self.folder)
+        return self.timed(1, lambda: self.imported(WIDE_COLUMNS, 1_000))
+
+    def measure_csv(self) -> Figures:
+        model = self.pushed(NARROW_COLUMNS)
+        frame = applicants(self.rows, NARROW_COLUMNS, "file")
+        files = []
+        for start in range(0, self.rows, self.file_rows):
+            files.append(self.net.folder / f"rows-{start}.csv")
+            frame[start : start + self.file_rows].to_csv(files[-1], index=False)
+        peaks = [0.0]
+
+        def run_all() -> None:
+            for file in files:
+                arguments = [self.net.program, "--quiet", "run", model, file, "--csv"]
+                with (
+                    file.with_suffix(".answers").open("w") as output,
+                    subprocess.Popen(arguments, cwd=self.net.folder, stdout=output) as command,
+                ):
+                    while command.poll() is None:
+                        peaks.append(peak_mib(command.pid))
+                        time.sleep(0.02)
+
+        figures = self.timed(self.rows, run_all)
+        answered = []
+        for file in files:
+            with file.with_suffix(".answers").open() as lines:
+                answered += [row["reference"] for row in csv.DictReader(lines) if row["answer"]]
+        if answered != list(frame["reference"]):
+            raise SystemExit("the command has not decided every row")
+        return figures | {"peak_mib": max(peaks)}
+
+    @contextlib.contextmanager
+    def gateway(self) -> Iterator[dict[str, str]]:
+        options = ["--listen=127.0.0.1:0", "--output=json", "--daily-limit=10000PAL"]
+        with subprocess.Popen(
+            [self.net.program, "gateway", *options],
+            cwd=self.net.folder,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        ) as process:
+            try:
+                assert process.stdout
+                yield json.loads(process.stdout.readline())
+            finally:
+                process.kill()
+
+    def measure_http(self) -> Figures:
+        model = self.pushed(NARROW_COLUMNS)
+        calls = self.rows // CALL_ROWS
+        frame = applicants((1 + calls) * CALL_ROWS, NARROW_COLUMNS, "call")
+        bodies = []
+        for start in range(0, len(frame), CALL_ROWS):
+            part = frame[start : start + CALL_ROWS]
+            rows = part.drop(columns="reference").to_dict("records")
+            bodies.append(json.dumps({"instances": rows, "references": list(part["reference"])}))
+        with self.gateway() as started, ThreadPoolExecutor(CALLERS) as callers:
+            url = f"{started['url']}/v1/models/{model}:predict"
+            token = pathlib.Path(started["token_file"]).read_text().strip()
+            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+
+            def call(body: str) -> None:
+                request = urllib.request.Request(url, body.encode(), headers)
+                with urllib.request.urlopen(request) as answer:
+                    assert answer.read().count(b'"scores"') == CALL_ROWS
+
+            call(bodies.pop())
+            return self.timed(calls * CALL_ROWS, lambda: list(callers.map(call, bodies)))
+
+
+def measure(program: str, folder: str, rows: str, file_rows: str, *names: str) -> None:
+    """Prints the figures of one release as JSON."""
+    # An import lists the rules of each column.
+    logging.disable(logging.WARNING)
+    figures = {}
+    with local_net.running(pathlib.Path(program)) as net:
+        home = str(net.folder / "home")
+        os.environ |= {"PALISADE": program, "XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
+        bench = Bench(net, pathlib.Path(folder), int(rows), int(file_rows))
+        for name in names:
+            os.environ["PALISADE_DATABASE"] = str(net.folder / f"{name}.db")
+            figures[name] = getattr(bench, f"measure_{name}")()
+    print(json.dumps(figures))
+
+
+def figures_of(package: pathlib.Path, *arguments: object) -> dict[str, Figures]:
+    """Runs `measure` in a process that has this package."""
+    path = os.pathsep.join(map(str, [package, pathlib.Path(__file__).resolve().parent]))
+    code = "import sys, rows; rows.measure(*sys.argv[1:])"
+    command = [sys.executable, "-c", code, *map(str, arguments)]
+    printed = subprocess.check_output(command, env=os.environ | {"PYTHONPATH": path})
+    return dict(json.loads(printed))
+
+
+def old_package(folder: str) -> pathlib.Path:
+    clone = os.environ.get("CI_CLONE", local_net.ROOT)
+    archive = subprocess.check_output(["git", "archive", OLD_COMMIT, PACKAGE], cwd=clone)
+    subprocess.run(["tar", "--extract"], input=archive, cwd=folder, check=True)
+    return pathlib.Path(folder, PACKAGE)
+
+
+def cell(figures: Figures, target: Target) -> str:
+    if target.figure == "seconds":
+        return f"{figures['seconds']:.1f} ({figures['client_us'] / 1e6:.1f} of CPU)"
+    cpu = f"{figures['client_us']:,.0f} + {figures['nodes_us']:,.0f} µs"
+    return f"{figures[target.figure]:,.0f} ({cpu})"
+
+
+def report(new: dict[str, Figures], old: dict[str, Figures]) -> list[str]:
+    """Prints the table, and returns the targets that were missed."""
+    missed = []
+    print("| |this release|0.3|gain|target|\n|---|--:|--:|--:|--:|")
+    for name, figures in new.items():
+        target = TARGETS[name]
+        beside = ["", "", ""]
+        if old:
+            ratio = figures[target.figure] / old[name][target.figure]
+            gain = ratio if target.figure == "rate" else 1 / ratio
+            beside = [cell(old[name], target), f"{gain:.2f}", f"{target.gain_min:g}"]
+            missed += [target.title] if gain < target.gain_min else []
+        print("", target.title, cell(figures, target), *beside, "", sep="|")
+    print("\nIn brackets is the CPU for a row: that of client and gateway, and that of all nodes.")
+    if "csv" in new:
+        print(f"`palisade run` has needed {new['csv']['peak_mib']:.0f} MiB.")
+        missed += [f"{COMMAND_MIB_MAX} MiB"] if new["csv"]["peak_mib"] >= COMMAND_MIB_MAX else []
+    return missed
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("palisade", type=pathlib.Path)
+    parser.add_argument("old_palisade", type=pathlib.Path, nargs="?")
+    parser.add_argument("--rows", type=int, default=96_000)
+    parser.add_argument("--only", nargs="+", choices=TARGETS, default=list(TARGETS))
+    given = parser.parse_args()
+    with tempfile.TemporaryDirectory() as folder:
+
+        def of(package: pathlib.Path, program: pathlib.Path, file_rows: int) -> dict[str, Figures]:
+            arguments = [program.resolve(), folder, given.rows, file_rows, *given.only]
+            return figures_of(package, *arguments)
+
+        new = of(local_net.ROOT / PACKAGE, given.palisade, given.rows)
+        old = given.old_palisade and of(old_package(folder), given.old_palisade, OLD_FILE_ROWS)
+    if missed := report(new, old or {}):
+        raise SystemExit(f"missed its target: {'; '.join(missed)}")
+
+
+if __name__ == "__main__":
+    main()
