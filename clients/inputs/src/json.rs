@@ -41,15 +41,7 @@ impl NamedValues {
         };
         for (name, value) in members {
             row.names.push(Kind::Text, &name.0);
-            let json = value.get();
-            match json.as_bytes().first() {
-                Some(b'"') => row.values.push(Kind::Text, &parse::<JsonString>(json)?.0),
-                Some(b'n') => row.values.push(Kind::Null, ""),
-                Some(b't' | b'f') => row.values.push(Kind::Boolean, json),
-                Some(b'{') => row.values.push(Kind::NoValue, AN_OBJECT),
-                Some(b'[') => row.values.push(Kind::NoValue, A_LIST),
-                _ => row.values.push(Kind::Number, json),
-            }
+            push_value(&mut row.values, value)?;
         }
         Ok(row)
     }
@@ -79,6 +71,19 @@ impl<'a> FromIterator<(&'a str, &'a Json)> for NamedValues {
         }
         row
     }
+}
+
+pub(crate) fn push_value(record: &mut Record, value: &RawValue) -> Result<(), Cause> {
+    let json = value.get();
+    match json.as_bytes().first() {
+        Some(b'"') => record.push(Kind::Text, &parse::<JsonString>(json)?.0),
+        Some(b'n') => record.push(Kind::Null, ""),
+        Some(b't' | b'f') => record.push(Kind::Boolean, json),
+        Some(b'{') => record.push(Kind::NoValue, AN_OBJECT),
+        Some(b'[') => record.push(Kind::NoValue, A_LIST),
+        _ => record.push(Kind::Number, json),
+    }
+    Ok(())
 }
 
 /// A whole request, without `reference` and without the member from which its reference was read.

@@ -18,7 +18,7 @@
 //! }
 //! # Ok(()) }
 //! ```
-//! A row that arrives by itself, as at the gateway, goes through [`Reader::row`].
+//! A row that arrives by itself, as at the gateway, or in a [`Frame`], goes through [`Reader::row`].
 //!
 //! A file becomes records in `delimited`, `workbook` or `json`. `header` finds the record that names
 //! the columns, `layout` matches its names with the card, and `values` reads the cells. Whether the
@@ -28,6 +28,7 @@
 mod cases;
 mod delimited;
 mod error;
+mod frame;
 mod header;
 mod json;
 mod layout;
@@ -45,6 +46,7 @@ mod workbook;
 
 pub use self::cases::{Case, Cases, Input};
 pub use self::error::{Cause, Damage, Refusal, Setting};
+pub use self::frame::{Frame, FrameColumn};
 pub use self::json::NamedValues;
 pub use self::options::{DecimalMark, Encoding, ExtraColumns, Options, References, Separator};
 pub use self::reader::Reader;

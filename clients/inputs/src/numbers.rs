@@ -47,6 +47,11 @@ pub(crate) fn plain(text: &str) -> Option<Number> {
     {
         return Some(whole.into());
     }
+    of_float(number)
+}
+
+/// A whole number loses its point. `None` unless it is finite.
+pub(crate) fn of_float(number: f64) -> Option<Number> {
     if number.fract() == 0.0 && number.abs() < WHOLE_MAX {
         #[expect(clippy::cast_possible_truncation, reason = "it is whole and in range")]
         return Some((number as i64).into());

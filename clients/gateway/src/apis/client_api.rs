@@ -6,6 +6,7 @@
 
 pub(crate) mod check;
 pub(crate) mod fault;
+mod frame;
 pub(crate) mod jobs;
 pub(crate) mod models;
 

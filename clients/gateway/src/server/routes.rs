@@ -41,7 +41,7 @@ pub(crate) fn all() -> Vec<Route> {
         Route::post("/client/deposits", "client", Client, client_api::models::push_model),
         Route::post("/client/removals", "client", Client, client_api::models::remove_model),
         Route::tensors("/client/jobs", "jobs", Client, client_api::jobs::submit_or_run),
-        Route::post("/client/jobs/check", "client", Client, client_api::check::check_requests),
+        Route::tensors("/client/jobs/check", "client", Client, client_api::check::check_requests),
         Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
         Route::post("/client/fault", "client", Client, client_api::fault::set_fault),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),

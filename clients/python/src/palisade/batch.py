@@ -21,6 +21,7 @@ from palisade.results import Outcome, Result
 _BUSY = ("job.queue_full", "rate_limit_exceeded")
 _BUSY_PAUSE_SECONDS = 1
 _AWAITED = "the results of map"
+_ENDED = (Result, PalisadeError)
 
 
 class Batch:
@@ -58,7 +59,7 @@ class Batch:
             while self._running or self._may_start():
                 self._step()
         self._raise_failure()
-        results = [it for it in self._entries() if isinstance(it, Result | PalisadeError)]
+        results = [it for it in self._entries() if isinstance(it, _ENDED)]
         notices = Notices()
         for at, result in enumerate(results):
             notices.show(result, at)
@@ -100,7 +101,7 @@ class Batch:
                 self._jobs.put_back(group.job)
             elif any(isinstance(entry, Result) for entry in group.entries):
                 finished[at] = [it for it in group.entries if isinstance(it, Result | JobError)]
-        is_open = any(isinstance(entry, Job | None) for entry in self._entries())
+        is_open = not all(isinstance(entry, _ENDED) for entry in self._entries())
         if finished and (is_open or self._first_error()):
             self._jobs.put_back_map(self._requests(), finished)
 
@@ -170,6 +171,8 @@ class Batch:
 
     def _entries(self) -> list[Entry]:
         """Returns the state of each input that the caller has not got yet, in order."""
+        if not self._skipped:
+            return [entry for it in self._groups for entry in it.entries][self._handed_out :]
         grouped = [
             pair for it in self._groups for pair in zip(it.positions, it.entries, strict=True)
         ]

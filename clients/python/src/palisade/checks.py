@@ -11,12 +11,14 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import closing
 from dataclasses import dataclass
+from typing import Any
 
+from palisade.columnar import FrameRow
 from palisade.deadline import Deadline
 from palisade.errors import BadRowError, BadRowsError, PalisadeError
 from palisade.gateway import Response
 from palisade.inputs import Item, ManyInputs, items_of
-from palisade.jobs import Jobs, Terms
+from palisade.jobs import Jobs, Terms, Worded
 from palisade.models import Model, arrays_for
 from palisade.references import ONE_EACH, Reference, ReferenceColumn, SeenReferences
 from palisade.requests import is_worded
@@ -43,8 +45,9 @@ class Checked:
     label: object
     reference: str | None = None
     """It is empty if the input has a place for one, but nothing in it."""
-    content: str | dict[str, Array] | None = None
-    """The JSON of a text or a row, or arrays."""
+    request: Worded | None = None
+    """For a text or a row."""
+    arrays: dict[str, Array] | None = None
     size_bytes: int = 0
     error: BadRowError | None = None
 
@@ -109,13 +112,23 @@ class Checker:
     def _encode(self, item: Item) -> Checked:
         checked = Checked(item.position, item.label)
         try:
-            inputs, checked.reference = self.column.take(item.inputs, item.references)
-            if is_worded(self.model, inputs):
-                checked.content = self.terms.request(self.model, inputs, checked.reference or None)
-                checked.size_bytes = len(checked.content.encode())
+            if isinstance(row := item.inputs, FrameRow):
+                checked.reference = self.column.one_of(item.references + row.references)
+                reference = checked.reference or ""
+                # Columns have no place for options, and only a row of its own can fail to encode.
+                if not self.terms.options and reference.isprintable():
+                    checked.request = row
+                    checked.size_bytes = row.columns.row_bytes + len(reference)
+                    return checked
+                inputs: Any = row.to_dict()
             else:
-                checked.content = arrays_for(self.model, inputs)
-                checked.size_bytes = sum(array.nbytes for array in checked.content.values())
+                inputs, checked.reference = self.column.take(item.inputs, item.references)
+            if is_worded(self.model, inputs):
+                checked.request = self.terms.request(self.model, inputs, checked.reference or None)
+                checked.size_bytes = len(checked.request.encode())
+            else:
+                checked.arrays = arrays_for(self.model, inputs)
+                checked.size_bytes = sum(array.nbytes for array in checked.arrays.values())
         except PalisadeError as error:
             if error.code != _ABOUT_ONE_INPUT:
                 raise
@@ -146,12 +159,15 @@ class Checker:
             raise PalisadeError("usage", detail, _NAME_THE_COLUMN)
 
     def _ask(self, block: list[Checked]) -> Future[Response] | None:
-        requests = [it.content for it in block if isinstance(it.content, str) and not it.error]
-        return self.jobs.check(self.model, requests) if requests else None
+        if not (sent := _for_gateway(block)):
+            return None
+        requests = [it.request for it in sent if it.request]
+        references = [it.reference for it in sent]
+        return self.jobs.check(self.terms.list_body(self.model, requests, references, {}))
 
     def _answered(self, block: list[Checked], answer: Future[Response] | None) -> list[Checked]:
         if answer is not None:
-            sent = [it for it in block if isinstance(it.content, str) and not it.error]
+            sent = _for_gateway(block)
             found = self.deadline.result(answer, "the check of the inputs").checked()
             for refused in found["refused"]:
                 sent[refused["index"]].refuse(refused["message"])
@@ -171,9 +187,15 @@ def good_of(
         yield from (each for each in block if not each.error)
 
 
+def _for_gateway(block: list[Checked]) -> list[Checked]:
+    return [it for it in block if it.request and not it.error]
+
+
 def _check_references(block: list[Checked], seen: SeenReferences) -> None:
+    references = [it.reference for it in block if it.reference]
+    firsts = iter(seen.add(references, [it.position for it in block if it.reference]))
     for checked in block:
         if not checked.reference:
             checked.refuse("it has no reference", ONE_EACH)
-        elif (first := seen.add(checked.reference, checked.position)) != checked.position:
+        elif (first := next(firsts)) != checked.position:
             checked.refuse(f"inputs[{first}] has the same reference", ONE_EACH)

@@ -45,6 +45,8 @@ _JOBS_PER_HOST = 8
 _PARALLEL_MIN = 32
 # Each has a thread here.
 _PARALLEL_MAX = 256
+# Jobs of rows grow to this multiple of the first. Fewer run at a time, or memory would grow too.
+_ROW_JOB_GROWTH = 4
 
 
 class Client:
@@ -271,7 +273,7 @@ class Client:
         """Runs a model on many inputs, and returns their results in the same order.
 
         `inputs` is a DataFrame, or any iterable of inputs or of DataFrames. Rows of a table share
-        jobs by the thousand, and texts for an encoder by the dozen. Each still has a proof of its
+        jobs by the thousand, and texts for an encoder by up to 256. Each still has a proof of its
         own. `per_job` sets that number. For arrays, it joins that many along their first axis into
         one request, whose outputs are split along theirs. That is right if the model treats rows
         independently.
@@ -285,8 +287,9 @@ class Client:
         `skip_bad_rows=True` the others are decided, and each bad one has its error in place of a
         result: a `BadRowError`, or a `JobError` if only the validators could tell.
 
-        `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
-        many workers. The other arguments are those of `submit`, and apply to each job.
+        `parallel` jobs run at a time, at most 256. The default is 32, or 8 for rows without
+        `per_job`, and more if validators have many workers. The other arguments are those of
+        `submit`, and apply to each job.
 
         An error of one request in a shared job affects no other. After a job has failed no more
         start, and those that run are waited for. `MapError.results` then has the state of each
@@ -300,9 +303,7 @@ class Client:
         checked = [each for block in checker.check(inputs, references) for each in block]
         skipped: deque[BadRowError] | None = deque() if skip_bad_rows else None
         groups = list(groups_of(checker.model, good_of([checked], skipped), per_job, terms))
-        if parallel is None and len(groups) <= _PARALLEL_MIN:
-            parallel = _PARALLEL_MIN
-        parallel = self._parallel(parallel, checker.deadline)
+        parallel = self._parallel(parallel, checker, per_job, len(groups))
         return Batch(checker.jobs, parallel, skipped, checker.deadline).run(groups)
 
     @overload
@@ -358,7 +359,7 @@ class Client:
             model, terms, references, reference_column, timeout, no_references=no_references
         )
         per_job = None if per_job is None else count("per_job", per_job)
-        parallel = self._parallel(parallel, checker.deadline)
+        parallel = self._parallel(parallel, checker, per_job)
         is_repeatable = can_be_read_twice(inputs) and can_be_read_twice(
             () if references is None else references
         )
@@ -514,10 +515,17 @@ class Client:
         column = ReferenceColumn(model, reference_column, is_absent=no_references)
         return Checker(jobs, model, terms, column, deadline)
 
-    def _parallel(self, given: int | None, deadline: Deadline) -> int:
-        if given is None:
-            given = max(_JOBS_PER_HOST * self._status(deadline)["hosts"], _PARALLEL_MIN)
-        return min(count("parallel", given), _PARALLEL_MAX)
+    def _parallel(
+        self, given: int | None, checker: Checker, per_job: int | None, jobs: int | None = None
+    ) -> int:
+        """`jobs` is the number of all jobs, if that is known."""
+        if given is not None:
+            return min(count("parallel", given), _PARALLEL_MAX)
+        growth = _ROW_JOB_GROWTH if checker.model.task == "table" and per_job is None else 1
+        parallel = _PARALLEL_MIN
+        if jobs is None or jobs * growth > parallel:
+            parallel = max(_JOBS_PER_HOST * self._status(checker.deadline)["hosts"], parallel)
+        return min(parallel, _PARALLEL_MAX) // growth
 
     def _status(self, deadline: Deadline) -> dict[str, Any]:
         return self._jobs().gateway.call("status", None, deadline, "the state of the chain")

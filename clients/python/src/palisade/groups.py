@@ -17,12 +17,21 @@ from palisade.results import Outcome, Result
 
 Entry = Result | Job | PalisadeError | None
 _APART = "Leave out per_job, so that each input is a job of its own."
-# How many requests share a job by default. Beyond that, a job's own cost no longer matters.
-_PER_JOB = {"table": 1_024, "embedding": 16, "classification": 16, "token-classification": 16}
+# How many requests share the first job by default, and how many any job. Small jobs spread a short
+# batch over the validators. In the largest, a job's own cost no longer matters.
+_TEXTS_PER_JOB = (16, 256)
+_PER_JOB = {
+    "table": (1_024, 4_096),
+    "embedding": _TEXTS_PER_JOB,
+    "classification": _TEXTS_PER_JOB,
+    "token-classification": _TEXTS_PER_JOB,
+}
 
 
-def requests_per_job(model: Model, per_job: int | None) -> int:
-    return per_job or _PER_JOB.get(model.task, 1)
+def requests_per_job(model: Model, per_job: int | None, position: int = 0) -> int:
+    """By default, a job that begins at `position` is as large as all before it."""
+    least, most = _PER_JOB.get(model.task, (1, 1))
+    return per_job or min(max(position, least), most)
 
 
 def groups_of(
@@ -33,8 +42,8 @@ def groups_of(
     shared: list[Checked] = []
     size_bytes = 0
     for each in inputs:
-        is_worded = isinstance(each.content, str)
-        if shared and isinstance(shared[0].content, str) != is_worded:
+        is_worded = each.arrays is None
+        if shared and (shared[0].arrays is None) != is_worded:
             if (per_job or 1) > 1:
                 raise PalisadeError("usage", "per_job cannot join arrays with texts", _APART)
             yield _group(model, shared, per_list, terms)
@@ -43,6 +52,8 @@ def groups_of(
         if not is_worded and each.reference is not None and (per_job or 1) > 1:
             detail = "arrays that per_job joins have one proof, and so one reference"
             raise PalisadeError("usage", detail, _APART)
+        if not shared:
+            per_list = requests_per_job(model, per_job, each.position)
         shared.append(each)
         size_bytes += each.size_bytes if is_worded else 0
         if len(shared) == (per_list if is_worded else per_job or 1) or size_bytes > LIST_BYTES_MAX:
@@ -56,8 +67,8 @@ def groups_of(
 def _group(model: Model, inputs: Sequence[Checked], per_list: int, terms: Terms) -> Group:
     positions = [each.position for each in inputs]
     references = [each.reference for each in inputs]
-    requests = [each.content for each in inputs if isinstance(each.content, str)]
-    arrays = [each.content for each in inputs if isinstance(each.content, dict)]
+    requests = [each.request for each in inputs if each.request]
+    arrays = [each.arrays for each in inputs if each.arrays is not None]
     if requests and per_list > 1:
         return Group(terms.order_of_list(model, requests, references, positions[0]), positions)
     if requests:

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import repeat, zip_longest
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from itertools import count, repeat, zip_longest
+from typing import Any
 
 import numpy as np
 
+from palisade.columnar import Columns, FrameRow
 from palisade.errors import PalisadeError
 from palisade.models import Inputs, Model
 from palisade.references import Reference, ReferenceColumn
-from palisade.rows import Frame, column_names, is_frame, records_of
+from palisade.rows import Frame, column_names, is_frame, records_in, slices_of
 
 ManyInputs = Iterable[Inputs] | Frame
 _NO_MORE = object()
 
 
-class Item(NamedTuple):
+@dataclass(slots=True)
+class Item:
     """One input, as the caller has given it."""
 
     position: int
@@ -61,18 +64,31 @@ def _flatten(
     model: Model, inputs: Any, column: ReferenceColumn
 ) -> Iterator[tuple[object, Any, tuple[object, ...]]]:
     if is_frame(inputs) or _is_series(inputs):
-        yield from _chunk(inputs, column)
+        yield from _chunk(model, inputs, column)
+        return
+    if _is_matrix_for(model, inputs):
+        for cells in slices_of(inputs):
+            columns = Columns(dict(zip(model._columns, cells, strict=True)), len(cells[0]))
+            yield from ((None, FrameRow(columns, at, ()), ()) for at in range(len(cells[0])))
         return
     # For the other models, a Series is one row or one array.
     takes_texts = model.task not in ("table", "tensors")
     for each in inputs:
         if (model.task == "table" and is_frame(each)) or (takes_texts and _is_series(each)):
-            yield from _chunk(each, column)
+            yield from _chunk(model, each, column)
         else:
             yield None, each, ()
 
 
-def _chunk(chunk: Any, column: ReferenceColumn) -> Iterator[tuple[object, Any, tuple[object, ...]]]:
+def _is_matrix_for(model: Model, inputs: object) -> bool:
+    if model.task != "table" or type(inputs) is not np.ndarray:
+        return False
+    return inputs.dtype.kind in "iuf" and inputs.shape[1:] == (len(model._columns),)
+
+
+def _chunk(
+    model: Model, chunk: Any, column: ReferenceColumn
+) -> Iterator[tuple[object, Any, tuple[object, ...]]]:
     names = column_names(chunk) if is_frame(chunk) else []
     column.refuse_renamed_copies(names)
     labels = chunk.index if hasattr(chunk, "iloc") else repeat(None)
@@ -80,7 +96,24 @@ def _chunk(chunk: Any, column: ReferenceColumn) -> Iterator[tuple[object, Any, t
     if column.name is not None and indexed is None and not any(map(column.matches, names)):
         raise column.not_found()
     references = repeat(()) if indexed is None else zip(indexed)
-    return zip(labels, records_of(chunk), references, strict=False)
+    inputs = _rows(model, chunk, names, column) if is_frame(chunk) else chunk
+    return zip(labels, inputs, references, strict=False)
+
+
+def _rows(model: Model, frame: Any, names: list[str], column: ReferenceColumn) -> Iterator[Any]:
+    for cells in slices_of(frame) if names else ():
+        kept, holders = column.split(dict(zip(names, cells, strict=True)))
+        # The ignored columns, such as a customer's name, need not leave this program.
+        sent = {name: each for name, each in kept.items() if name not in model._ignored}
+        length = len(cells[0])
+        try:
+            columns = Columns(sent, length)
+        except PalisadeError:
+            # Only the rows with such a text are refused.
+            yield from records_in(names, cells)
+            continue
+        references = zip(*holders, strict=True) if holders else repeat((), length)
+        yield from map(FrameRow, repeat(columns), count(), references)
 
 
 def _paired(items: Iterator[Item], references: Iterable[Reference]) -> Iterator[Item]:

@@ -16,15 +16,18 @@ from urllib.parse import urlencode
 
 from palisade import tensors
 from palisade.arguments import Money, count, upal
+from palisade.columnar import FrameRow, encode_frame
 from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
 from palisade.gateway import Gateway, PrivateGateway, Response
 from palisade.models import Inputs, Model, arrays_for
 from palisade.notices import Notices
-from palisade.requests import is_worded, worded_request
+from palisade.requests import encode_json, is_worded, worded_request
 from palisade.results import Outcome, Result, as_earlier, read_outcomes
 
 PriorityFee = Money | None
+Worded = str | FrameRow
+"""The JSON of a text or a row, or a row that is still in its columns."""
 _UNFINISHED_MAX = 1_024
 # How long a request is repeated while no node takes connections, as during a restart.
 _RECONNECT_SECONDS = 10
@@ -80,43 +83,55 @@ class Terms:
         encoded = [tensors.encode(*each) for each in arrays_for(model, inputs).items()]
         described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
         order = self.order_of_request(
-            model, _encode({**self._with(reference), **described}), reference
+            model, encode_json({**self._with(reference), **described}), reference
         )
         return replace(order, body=b"".join([order.body, b"\n", *(it for _, it in encoded)]))
 
     def request(self, model: Model, inputs: Inputs, reference: str | None) -> str:
         """Returns the JSON for a text or a row."""
-        return _encode(worded_request(model, inputs, self._with(reference)))
+        return encode_json(worded_request(model, inputs, self._with(reference)))
 
-    def order_of_request(self, model: Model, request: str, reference: str | None) -> Order:
-        body = self._body(model, f'"request":{request}')
+    def order_of_request(self, model: Model, request: Worded, reference: str | None) -> Order:
+        body = _body(model, self._fields, f'"request":{self._json(model, request, reference)}')
         return Order(body, self._prices, [reference], again=self._again)
 
     def order_of_list(
-        self, model: Model, requests: Sequence[str], references: Sequence[str | None], offset: int
+        self,
+        model: Model,
+        requests: Sequence[Worded],
+        references: Sequence[str | None],
+        offset: int,
     ) -> Order:
         """`offset` is the position of the first request among all inputs."""
-        members = f'"offset":{offset},"requests":[{",".join(requests)}]'
-        body = self._body(model, members)
+        body = self.list_body(model, requests, references, {**self._fields, "offset": offset})
         return Order(body, self._prices, references, is_list=True, again=self._again)
+
+    def list_body(
+        self,
+        model: Model,
+        requests: Sequence[Worded],
+        references: Sequence[str | None],
+        fields: Mapping[str, Any],
+    ) -> bytes:
+        """Returns a list as the gateway takes it, to check or to run it."""
+        rows = [each for each in requests if isinstance(each, FrameRow)]
+        if len(rows) == len(requests) and (encoded := encode_frame(rows, references)):
+            frame, numbers = encoded
+            return b"\n".join([_body(model, fields, f'"frame":{frame}'), numbers])
+        listed = (self._json(model, *each) for each in zip(requests, references, strict=True))
+        return _body(model, fields, f'"requests":[{",".join(listed)}]')
+
+    def _json(self, model: Model, request: Worded, reference: str | None) -> str:
+        if isinstance(request, str):
+            return request
+        return self.request(model, request.to_dict(), reference)
 
     def _with(self, reference: str | None) -> Mapping[str, Any]:
         return self.options if reference is None else {**self.options, "reference": reference}
 
-    def _body(self, model: Model, members: str) -> bytes:
-        return f"{json.dumps({**self._fields, 'model': model._selector})[:-1]},{members}}}".encode()
 
-
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-
-
-def _encode(request: Mapping[str, Any]) -> str:
-    try:
-        text = _ENCODER.encode(request)
-        text.encode()  # Half of a surrogate pair fails here.
-    except (TypeError, ValueError) as error:
-        raise PalisadeError("input.refused", error) from None
-    return text
+def _body(model: Model, fields: Mapping[str, Any], members: str) -> bytes:
+    return f"{json.dumps({**fields, 'model': model._selector})[:-1]},{members}}}".encode()
 
 
 class Job:
@@ -286,10 +301,9 @@ class Jobs:
         # Garbage collection can end an `imap`, which puts back its jobs, while this is held.
         self._lock = threading.RLock()
 
-    def check(self, model: Model, requests: Sequence[str]) -> Future[Response]:
-        """Has the gateway check a list of requests, which costs nothing."""
-        body = f'{{"model":{json.dumps(model._selector)},"requests":[{",".join(requests)}]}}'
-        return in_background(lambda: self.gateway.request("jobs/check", body.encode(), {}))
+    def check(self, body: bytes) -> Future[Response]:
+        """Has the gateway check a `Terms.list_body`, which costs nothing."""
+        return in_background(lambda: self.gateway.request("jobs/check", body, {}))
 
     def take(self, order: Order) -> Job:
         """Returns an unfinished job for an equal order, or else a new one."""

@@ -18,7 +18,7 @@ from typing import Any, SupportsIndex
 from palisade.errors import PalisadeError
 from palisade.models import Inputs, Model
 from palisade.requests import is_worded
-from palisade.rows import is_frame, is_missing, is_reference, members_of
+from palisade.rows import is_frame, is_missing, is_reference, members_of, to_list
 
 Reference = str | SupportsIndex
 """A whole number stands for its digits, because pandas reads case numbers as integers."""
@@ -72,14 +72,26 @@ class ReferenceColumn:
             inputs = {name: value for name, value in members.items() if name not in dropped}
         elif isinstance(inputs, Mapping) and is_worded(self._model, inputs):
             found += [] if inputs.get("reference") is None else [inputs["reference"]]
+        return inputs, self.one_of(found)
+
+    def split(self, columns: Mapping[str, Any]) -> tuple[dict[str, Any], list[list[object]]]:
+        """Returns the columns of a frame that belong to its rows, and those with references."""
+        holders, dropped = self._roles(tuple(columns))
+        kept = {name: column for name, column in columns.items() if name not in dropped}
+        return kept, [list(map(_unpadded, to_list(columns[str(name)]))) for name in holders]
+
+    def one_of(self, found: Sequence[object]) -> str | None:
+        """Returns the reference of an input, given all that it has in any place."""
         if self.name is not None and not found:
             raise self.not_found()
+        if len(found) == 1 and type(only := found[0]) in (str, int):
+            return "" if (text := str(only)).isspace() else text
         texts = {"" if is_missing(each) else reference_text(each) for each in found}
         if len(texts) > 1:
             detail = f"it has the references {sorted(texts)}"
             raise PalisadeError("input.refused", detail, "Give it only one.")
         reference = next(iter(texts), None)
-        return inputs, "" if reference and reference.isspace() else reference
+        return "" if reference and reference.isspace() else reference
 
     def not_found(self) -> PalisadeError:
         detail = f'there is no column or index "{self.name}" with references'
@@ -118,16 +130,16 @@ class SeenReferences:
         self._database = sqlite3.connect("", check_same_thread=False)
         self._database.execute("CREATE TABLE seen (hash PRIMARY KEY, position) WITHOUT ROWID")
 
-    def add(self, reference: str, position: int) -> int:
-        """Returns the position of the first input with this reference."""
-        key = hashlib.blake2b(
-            reference.strip().encode(errors="surrogatepass"), digest_size=16
-        ).digest()
+    def add(self, references: Iterable[str], positions: Sequence[int]) -> Sequence[int]:
+        """Returns for each reference the position of the first input that has it."""
+        texts = (reference.strip().encode(errors="surrogatepass") for reference in references)
+        keys = [hashlib.blake2b(text, digest_size=16).digest() for text in texts]
         insert = "INSERT OR IGNORE INTO seen VALUES (?, ?)"
-        if self._database.execute(insert, (key, position)).rowcount:
-            return position
-        (first,) = self._database.execute("SELECT position FROM seen WHERE hash = ?", (key,))
-        return int(first[0])
+        rows = zip(keys, positions, strict=True)
+        if self._database.executemany(insert, rows).rowcount == len(keys):
+            return positions
+        select = "SELECT position FROM seen WHERE hash = ?"
+        return [self._database.execute(select, (key,)).fetchone()[0] for key in keys]
 
     def close(self) -> None:
         self._database.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -12,6 +13,16 @@ from palisade.rows import request_row
 
 _MAX_TOKENS = 128
 _FORMATS = {"choices": "choices", "schema": "json_schema"}
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def encode_json(value: Mapping[str, Any]) -> str:
+    try:
+        text = _ENCODER.encode(value)
+        text.encode()  # Half of a surrogate pair fails here.
+    except (TypeError, ValueError) as error:
+        raise PalisadeError("input.refused", error) from None
+    return text
 
 
 def is_worded(model: Model, inputs: object) -> bool:

@@ -6,6 +6,7 @@ import json
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Literal
 
@@ -101,6 +102,12 @@ class JobProof:
             raise FileNotFoundError(f"there is no folder {path.parent}")
         private_files.replace(path, content)
         return path
+
+    def _of_request(self, index: int, reference: str | None, beginning: bytes) -> JobProof:
+        """As `dataclasses.replace`, which takes ten times as long."""
+        proof = object.__new__(JobProof)
+        vars(proof).update(vars(self), index=index, reference=reference, _beginning=beginning)
+        return proof
 
     def _file_in(self, folder: Path, content: bytes) -> Path:
         short_id = f"{self.job[:12]}-{self.index}"
@@ -287,26 +294,25 @@ def _read_list(
 ) -> Iterator[Outcome]:
     """The newly decided requests share the cost equally, and the first has the model's price."""
     document = response.document
-    rest = bytes(response.binary)
-    end = 0
     receipts = document["receipts"]
     answers = document["answers"]
-    jobs = [vars(_read_proof(receipt, b"", None)) for receipt in receipts]
+    jobs = [_read_proof(receipt, b"", None) for receipt in receipts]
+    ends = accumulate((length for answer in answers for length in answer[2:]), initial=0)
+    parts = [bytes(response.binary[start:end]) for start, end in pairwise(ends)]
+    decoded = _read_answers(parts[::2])
     earlier = document["earlier"]
     # A call can have paid for a failed attempt, and then have found that another has answered all.
     payers = [at for at, is_earlier in enumerate(earlier) if not is_earlier] or [0]
     share, remainder = divmod(document["cost"], len(payers))
-    costs = {at: share + (rank < remainder) for rank, at in enumerate(payers)}
+    shares = [Amount(share + 1)] * remainder + [Amount(share)] * (len(payers) - remainder)
+    costs = dict(zip(payers, shares, strict=True))
     model_price = _model_price(submitted, receipts)
-    for at, (job, index, answer_bytes, beginning_bytes) in enumerate(answers):
-        start = end
-        middle = start + answer_bytes
-        end = middle + beginning_bytes
-        own = {"index": index, "reference": references[at], "_beginning": rest[middle:end]}
-        proof = JobProof(**jobs[job] | own)
-        cost = Amount(costs.get(at, 0))
+    errors = {int(at): detail for at, detail in document["errors"].items()}
+    for at, (job, index, _, _) in enumerate(answers):
+        proof = jobs[job]._of_request(index, references[at], parts[2 * at + 1])
+        cost = costs.get(at, _FREE)
         fee, deposit = model_price if at == payers[0] else (_FREE, _FREE)
-        if detail := document["errors"].get(str(at)):
+        if detail := errors.get(at):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
             error.job = proof.job
             error.proof = proof
@@ -316,12 +322,19 @@ def _read_list(
             yield error
         else:
             warned = _read_warnings(document["warnings"][at])
-            answer = _read_answer(rest[start:middle])
-            yield Result(*answer, proof, cost, fee, deposit, earlier[at], warned)
+            yield Result(*decoded[at], proof, cost, fee, deposit, earlier[at], warned)
 
 
 def _read_warnings(listed: Sequence[Mapping[str, str]]) -> dict[str, str]:
     return {each["code"]: each["message"] for each in listed}
+
+
+def _read_answers(encoded: list[bytes]) -> Sequence[tuple[dict[str, Any], dict[str, Array]]]:
+    joined = b",".join(encoded)
+    # Only the elements of tensors follow a line feed.
+    if b"\n" in joined:
+        return list(map(_read_answer, encoded))
+    return [(answer, {}) for answer in json.loads(b"[%b]" % joined)]
 
 
 def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:

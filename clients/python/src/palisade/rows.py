@@ -13,6 +13,7 @@ import numpy as np
 from palisade.errors import PalisadeError
 
 Row = dict[str, Any]
+EXACT_INTEGER_LIMIT = 2**53
 _SLICE_ROWS = 1_024
 # These are tested for each cell, and building a union each time would double the cost of that.
 _NUMPY_SCALARS = (np.number, np.bool_, np.str_)
@@ -50,15 +51,29 @@ def records_of(inputs: Any) -> Iterator[Any]:
         yield from inputs
         return
     names = column_names(inputs)
-    for start in range(0, len(inputs), _SLICE_ROWS):
-        part = (inputs.iloc if hasattr(type(inputs), "iloc") else inputs)[
-            start : start + _SLICE_ROWS
-        ]
-        if _is_arrow(part):
-            values = [column.to_pylist() for column in part.columns]
+    for columns in slices_of(inputs):
+        yield from records_in(names, columns)
+
+
+def slices_of(table: Any) -> Iterator[list[Any]]:
+    """Yields the columns of a frame or a matrix, for some of its rows at a time."""
+    for start in range(0, len(table), _SLICE_ROWS):
+        part = (table.iloc if hasattr(type(table), "iloc") else table)[start : start + _SLICE_ROWS]
+        if isinstance(part, np.ndarray):
+            yield list(part.T)
         else:
-            values = [part[name].to_list() for name in part.columns]
-        yield from (dict(zip(names, row, strict=True)) for row in zip(*values, strict=True))
+            yield part.columns if _is_arrow(part) else [part[name] for name in part.columns]
+
+
+def records_in(names: Sequence[str], columns: Iterable[Any]) -> Iterator[Row]:
+    rows = zip(*map(to_list, columns), strict=True)
+    return (dict(zip(names, row, strict=True)) for row in rows)
+
+
+def to_list(column: Any) -> list[Any]:
+    if isinstance(column, np.ndarray):
+        return list(column)
+    return cast("list[Any]", column.to_pylist() if _is_arrow(column) else column.to_list())
 
 
 def rows_of(inputs: Any, columns: Sequence[str], ignored: Collection[str] = ()) -> Iterable[Row]:
@@ -72,7 +87,7 @@ def row_of(record: Any, columns: Sequence[str], ignored: Collection[str] = ()) -
     for name, given in _named(record, columns).items():
         if str(name) in ignored or is_reference(name, columns):
             continue
-        row[str(name)] = _value(given)
+        row[str(name)] = json_value(given)
         if isinstance(row[str(name)], str) and not isinstance(given, str):
             hint = "A value is a finite number, a string, a boolean or None."
             raise PalisadeError("input.refused", f'the column "{name}" has {given!r:.80}', hint)
@@ -85,7 +100,7 @@ def request_row(record: Any, columns: Sequence[str], ignored: Collection[str]) -
     The `ignored` columns, such as a customer's name, need not leave this program.
     """
     cells = _named(record, columns).items()
-    return {str(name): _value(value) for name, value in cells if name not in ignored}
+    return {str(name): json_value(value) for name, value in cells if name not in ignored}
 
 
 def _named(record: Any, columns: Sequence[str]) -> Mapping[Any, Any]:
@@ -126,14 +141,14 @@ def is_reference(name: object, columns: Collection[str]) -> bool:
 
 
 def is_missing(value: object) -> bool:
-    return _value(value) is None
+    return json_value(value) is None
 
 
 def _is_arrow(frame: object) -> bool:
     return hasattr(type(frame), "to_pylist")
 
 
-def _value(given: Any) -> str | float | None:
+def json_value(given: Any) -> str | float | None:
     """NaN and `pandas.NA` are missing values. 52000.0 becomes 52000, which a proof shows better.
 
     What JSON cannot hold, such as a date or infinity, becomes a text that fits no column. So it is
@@ -143,6 +158,6 @@ def _value(given: Any) -> str | float | None:
     if value is None or isinstance(value, _AS_THEY_ARE):
         return value
     if isinstance(value, _FRACTIONAL) and not math.isinf(number := float(value)):
-        is_whole = number.is_integer() and abs(number) < 2**53
+        is_whole = number.is_integer() and abs(number) < EXACT_INTEGER_LIMIT
         return None if math.isnan(number) else int(number) if is_whole else number
     return None if type(value).__name__ == "NAType" else f"<{value!r:.80}>"

@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::frame::FrameHeader;
 use super::jobs::FIELDS;
 use crate::apis::cases::CaseChecker;
 use crate::apis::gateway::Gateway;
+use crate::apis::inference::reserve_inputs;
 use crate::apis::references::Reference;
 use crate::apis::refused::RefusedItem;
 use crate::calls::request::HttpRequest;
@@ -23,13 +25,17 @@ use crate::shared::response::HttpResponse;
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CheckRequest {
+struct CheckRequest<'a> {
     /// The root of an opened model, or its listing.
     model: String,
     /// As the `requests` of `/client/jobs`. The `row` of a table is sent as the user has it, with its
     /// other columns, spellings and `reference`. Both routes read it in the same way.
-    #[schema(value_type = Vec<Object>)]
-    requests: Vec<Box<RawValue>>,
+    #[serde(borrow)]
+    #[schema(value_type = Option<Vec<Object>>)]
+    requests: Option<Vec<&'a RawValue>>,
+    /// In place of `requests`.
+    #[serde(borrow)]
+    frame: Option<FrameHeader<'a>>,
     /// Added to each index, for callers that send a long list in batches.
     #[serde(default)]
     offset: u32,
@@ -53,20 +59,24 @@ struct RowRequest<'a> {
 
 /// Check a list of requests
 ///
-/// It costs nothing, and has status 200 also if requests are refused.
-#[utoipa::path(post, path = "/client/jobs/check", tag = "Python package", request_body = CheckRequest,
+/// It costs nothing, and has status 200 also if requests are refused. The body is one line of JSON. With a
+/// `frame`, a line feed and its numbers follow.
+#[utoipa::path(post, path = "/client/jobs/check", tag = "Python package",
+    request_body(content((CheckRequest = "application/octet-stream"))),
     responses((status = 200, description = "What is wrong with each bad request", body = CheckAnswer)))]
 pub(crate) async fn check_requests(
     gateway: &Arc<Gateway>,
-    _: &HttpRequest,
-    body: CheckRequest,
+    http: &HttpRequest,
+    body: Vec<u8>,
 ) -> Result<HttpResponse> {
-    let served = gateway.catalog.get(&body.model).await?;
-    let offset = body.offset as usize;
-    let mut checker = CaseChecker::new(&served, &item_name);
+    let (line, elements) = split_body(http, &body).await?;
+    let CheckRequest { model, requests, frame, offset } = json::decode(line)?;
+    let served = gateway.catalog.get(&model).await?;
+    let offset = offset as usize;
+    let items = read_list(http, &served, requests, frame, offset, elements).await?;
     let mut refused = Vec::new();
-    for (at, json) in (offset..).zip(&body.requests) {
-        match read_item(&served, &mut checker, at, json) {
+    for (at, item) in (offset..).zip(items) {
+        match item {
             Ok(request) => {
                 let checked =
                     gateway.payer.checks.check_all(&served, slice::from_ref(&request), FIELDS);
@@ -88,8 +98,42 @@ pub(super) fn item_name(at: usize) -> String {
     format!("inputs[{at}]")
 }
 
+/// The JSON of a body, and the bytes after its line. It reserves the memory for reading them.
+pub(super) async fn split_body<'a>(
+    http: &HttpRequest,
+    body: &'a [u8],
+) -> Result<(&'a [u8], &'a [u8])> {
+    let (line, rest) = body.split_at(Request::json_len(body));
+    if line.len() > json::BYTES_MAX {
+        return Err(HttpRefusal::too_large(json::BYTES_MAX));
+    }
+    http.reserve(json::decoded_bytes_max(line, None)?).await?;
+    reserve_inputs(http, rest.len(), 0).await?;
+    Ok((line, rest.get(1..).unwrap_or_default()))
+}
+
+/// Reads a list in either of its forms. Its first item has the position `offset`.
+pub(super) async fn read_list(
+    http: &HttpRequest,
+    served: &ServedModel,
+    requests: Option<Vec<&RawValue>>,
+    frame: Option<FrameHeader<'_>>,
+    offset: usize,
+    elements: &[u8],
+) -> Result<Vec<Result<Request, RefusedItem>>> {
+    let mut checker = CaseChecker::new(served, &item_name);
+    match (requests, frame) {
+        (None, Some(frame)) => frame.read(http, served, &mut checker, offset, elements).await,
+        (Some(list), None) if elements.is_empty() => {
+            let items = (offset..).zip(list);
+            Ok(items.map(|(at, json)| read_item(served, &mut checker, at, json)).collect())
+        }
+        _ => Err(HttpRefusal::invalid("requests", "give either this, or a frame and its numbers")),
+    }
+}
+
 /// Reads the item at position `at` of a list.
-pub(super) fn read_item(
+fn read_item(
     served: &ServedModel,
     checker: &mut CaseChecker<'_>,
     at: usize,

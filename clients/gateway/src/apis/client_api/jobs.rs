@@ -9,19 +9,18 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_records::RecordId;
-use palisade_requests::{Request, RequestBody};
+use palisade_requests::{Request, RequestBody, RequestError};
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Client, PriorityFee, ProvenJob};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use super::check::{item_name, read_item, read_only_item};
+use super::check::{item_name, read_list, read_only_item, split_body};
+use super::frame::FrameHeader;
 use super::require_private;
-use crate::apis::cases::CaseChecker;
 use crate::apis::gateway::Gateway;
 use crate::apis::generation::CHAT_TOKENS;
-use crate::apis::inference::reserve_inputs;
 use crate::apis::metadata::Metadata;
 use crate::apis::refused::refuse_any;
 use crate::calls::finished::FinishedRequest;
@@ -80,7 +79,7 @@ enum JobAction {
 struct JobRequest<'a> {
     /// The root of an opened model, or its listing.
     model: String,
-    /// The input as a single text. Give exactly one of `text`, `request` and `requests`.
+    /// The input as a single text. Give exactly one of `text`, `request`, `requests` and `frame`.
     text: Option<String>,
     /// A request as validators take it. Members that are null may be left out.
     #[serde(borrow)]
@@ -90,6 +89,9 @@ struct JobRequest<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<Vec<Object>>)]
     requests: Option<Vec<&'a RawValue>>,
+    /// As `requests`, for rows of a table.
+    #[serde(borrow)]
+    frame: Option<FrameHeader<'a>>,
     /// Added to the index of a request in error messages, for callers that send a long list in
     /// batches.
     #[serde(default)]
@@ -137,9 +139,9 @@ struct JobResponse {
     warnings: Vec<ProofWarning>,
 }
 
-/// The answer to `requests`. Two parts follow this line for each: its response, and the beginning of its
-/// proof file.
-#[derive(Serialize, ToSchema)]
+/// The answer to `requests` or `frame`. Two parts follow this line for each request: its response, and the
+/// beginning of its proof file.
+#[derive(Default, Serialize, ToSchema)]
 struct JobResponses {
     /// One for each job, and a second if only some of its answers are earlier ones. Its `proof` is only the
     /// end of a proof file.
@@ -158,7 +160,7 @@ struct JobResponses {
 
 /// Submit or run a job
 ///
-/// The body is one line of JSON. If the request has tensors, a line feed and their elements follow.
+/// The body is one line of JSON. With tensors or a frame, a line feed and their numbers follow.
 /// All steps and retries of one job have the same body and the same `Idempotency-Key` header.
 /// With the header `Palisade-Again: false`, a request with a reference gets its recorded answer if it has one.
 #[utoipa::path(post, path = "/client/jobs", tag = "Python package", params(JobQuery),
@@ -172,18 +174,13 @@ pub(crate) async fn submit_or_run(
     body: Vec<u8>,
 ) -> Result<HttpResponse> {
     let JobQuery { step, max_price, priority_fee } = http.query()?;
-    let (line, elements) = body.split_at(Request::json_len(&body));
-    if line.len() > json::BYTES_MAX {
-        return Err(HttpRefusal::too_large(json::BYTES_MAX));
-    }
-    http.reserve(json::decoded_bytes_max(line, None)?).await?;
-    reserve_inputs(http, elements.len(), 0).await?;
+    let (line, elements) = split_body(http, &body).await?;
     let job: JobRequest<'_> = json::decode(line)?;
     let served = gateway.catalog.get(&job.model).await?;
     let fuel_limit = job.fuel_limit.map(Fuel);
-    let is_list = job.requests.is_some();
+    let is_list = job.is_list();
     let offset = job.offset as usize;
-    let requests = job.read(&served, elements.get(1..).unwrap_or_default())?;
+    let requests = job.read(http, &served, elements).await?;
     drop(body);
 
     let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
@@ -204,18 +201,27 @@ pub(crate) async fn submit_or_run(
 }
 
 impl JobRequest<'_> {
-    fn read(mut self, served: &ServedModel, elements: &[u8]) -> Result<Vec<Request>> {
-        let Some(list) = self.requests.take() else {
+    fn is_list(&self) -> bool {
+        self.requests.is_some() || self.frame.is_some()
+    }
+
+    async fn read(
+        self,
+        http: &HttpRequest,
+        served: &ServedModel,
+        elements: &[u8],
+    ) -> Result<Vec<Request>> {
+        if !self.is_list() {
             return Ok(vec![self.read_one(served, elements)?]);
-        };
+        }
         let has_more = self.text.is_some() || self.request.is_some() || self.reference.is_some();
-        if list.is_empty() || has_more || !elements.is_empty() {
+        if has_more || self.requests.as_ref().is_some_and(Vec::is_empty) {
             let why = "must not be empty, and replaces text, request and reference";
             return Err(HttpRefusal::invalid("requests", why));
         }
-        let mut checker = CaseChecker::new(served, &item_name);
-        let items = (self.offset as usize..).zip(list);
-        refuse_any(items.map(|(at, json)| read_item(served, &mut checker, at, json)), item_name)
+        let offset = self.offset as usize;
+        let items = read_list(http, served, self.requests, self.frame, offset, elements).await?;
+        refuse_any(items.into_iter(), item_name)
     }
 
     fn read_one(self, served: &ServedModel, mut elements: &[u8]) -> Result<Request> {
@@ -345,16 +351,13 @@ fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResp
     let ids = Vec::from_iter(ids);
     let mut receipts = BTreeMap::new();
     let mut parts = Vec::new();
-    let mut line = JobResponses {
-        receipts: Vec::new(),
-        cost,
-        answers: Vec::new(),
-        earlier: Vec::new(),
-        errors: BTreeMap::new(),
-        warnings: Vec::new(),
-    };
+    let mut line = JobResponses { cost, ..JobResponses::default() };
     for (at, (finished, id)) in all.into_iter().zip(&ids).enumerate() {
-        if let Err(refusal) = finished.answer(at, fields) {
+        let response = finished.proof.response().unwrap_or_default();
+        // The caller decodes the others.
+        if RequestError::code_of(response).is_some()
+            && let Err(refusal) = finished.answer(at, fields)
+        {
             line.errors.insert(at, refusal.message);
         }
         let receipt = *receipts.entry((id.job, finished.is_earlier)).or_insert_with(|| {
@@ -362,12 +365,13 @@ fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResp
             line.receipts.len() - 1
         });
         line.earlier.push(finished.is_earlier);
-        let response = finished.proof.response().unwrap_or_default().to_vec();
         let beginning = finished.proof.request_part();
         line.answers.push([receipt, id.index as usize, response.len(), beginning.len()]);
         line.warnings.push(ProofWarning::all_of(&finished.proof));
-        parts.extend([response, beginning.into_bytes()]);
+        parts.extend_from_slice(response);
+        parts.extend_from_slice(beginning.as_bytes());
     }
-    let body = [HttpResponse::json(&line).body, b"\n".to_vec(), parts.concat()].concat();
+    let line = HttpResponse::json(&line).body;
+    let body = [&line[..], b"\n", &parts].concat();
     HttpResponse::new("application/vnd.palisade.responses", body).of_requests(ids)
 }
