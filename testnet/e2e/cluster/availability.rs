@@ -95,6 +95,8 @@ fn two_drained_validators_are_passed_over(jobs: &JobSubmitter<'_>) {
         assert_eq!(first_call(&job), ["alice", "dave"], "{job:?}");
     }
     drain(net, "bob", &["--off"]);
+    let status = net.cli.json(&["--home", arg(&net.file("nodes/bob")), "status"]);
+    assert_eq!(status["standing"]["availability"]["state"], "available");
     net.wait_for_availability("bob", AvailabilityState::Available);
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use palisade_api::admin::{Drain, DrainRequest};
 use palisade_api::status::{Status, SyncStatus};
+use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_clock::Deadline;
 use palisade_membership::quorum;
 use palisade_operating::{Frontend as _, admin};
 use palisade_terminal::Task;
@@ -14,6 +16,9 @@ use crate::context::Context;
 
 /// Interval between requests while the command waits.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The end of a drain needs only one block.
+const RESUME_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DrainArgs {
@@ -32,9 +37,11 @@ pub(crate) struct DrainArgs {
 /// the node restarts. Waits until it can be stopped. The API calls this operation `quiesce`.
 pub(super) fn run(context: &Context, args: &DrainArgs) -> Result<Exit> {
     let state = change_drain(context, args)?;
+    let has_resumed = args.off && wait_until_resumed(context)?;
     context.output.document(&state, || {
         match (args.off, state.drained) {
-            (true, _) => "the node takes new jobs again",
+            (true, _) if has_resumed => "the node takes new jobs again",
+            (true, _) => "the drain has ended; palisade status says when the chain shows that",
             (false, true) => "the node takes no new jobs and can be stopped; until then it votes",
             (false, false) => "the node takes no new jobs; palisade status says when it is drained",
         }
@@ -51,7 +58,26 @@ pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<
     let args = |off: bool| DrainArgs { off, force: !off, no_wait: false };
     change_drain(context, &args(false))?;
     let restarted = restart();
-    restarted.and(change_drain(context, &args(true)).map(drop))
+    let resumed = change_drain(context, &args(true)).and_then(|_| wait_until_resumed(context));
+    restarted.and(resumed.map(drop))
+}
+
+/// Jobs that need the validator are refused for as long as the chain shows it as drained. Returns whether
+/// that has ended in time.
+fn wait_until_resumed(context: &Context) -> Result<bool> {
+    let admin = context.admin_api()?;
+    let deadline = Deadline::after(RESUME_TIMEOUT);
+    let _task = Task::new("waiting for the chain to show the end of the drain");
+    loop {
+        let status: Status = admin.get("/v1/admin/status")?;
+        if status.standing.is_none_or(|it| it.availability.state != AvailabilityState::Drained) {
+            return Ok(true);
+        }
+        if deadline.passed() || matches!(status.sync, SyncStatus::Stalled { .. }) {
+            return Ok(false);
+        }
+        std::thread::sleep(RESUME_POLL_INTERVAL);
+    }
 }
 
 fn check_quorum(context: &Context) -> Result<()> {
