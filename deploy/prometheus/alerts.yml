@@ -185,7 +185,7 @@ groups:
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: An upgrade has passed, and a node is not prepared.
-          description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade node upgrade."
+          description: "{{ $labels.instance }} stops when the upgrade begins, unless you run palisade node upgrade."
           runbook_url: http://127.0.0.1:8645/runbooks#upgrade-unprepared
       # A firm that has left is paged only about its stake, which can still be slashed. This alert replaces
       # the others, and is not left out itself, because a thief of the operator key can make a validator leave.

@@ -62,7 +62,7 @@ pub(crate) enum NodeCommand {
     /// Try the next release, and prepare this host to switch to it.
     ///
     /// Checks the binary against the upgrade that has passed, tries it on a copy of this node's data, and puts it
-    /// beside the installed one. The node keeps running. Its systemd unit switches at the upgrade's height.
+    /// beside the installed one. The node keeps running. Its systemd unit switches when the upgrade begins.
     ///
     /// In the trial, the release reads the configuration, loads a snapshot and executes the blocks after it. It
     /// then executes empty blocks by its own protocol. The copy is made in TMPDIR or /var/tmp, and deleted afterwards.
