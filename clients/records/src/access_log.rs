@@ -25,7 +25,7 @@ pub const REFUSAL_ENTRIES_MAX: usize = 10_000;
 const ENTRY_RECORDS_MAX: usize = 1_000;
 const HOUR_MS: u64 = 3_600_000;
 const SELECT_ENTRIES: &str = "
-    SELECT access_log.id, time_ms, actor, private.value, action, count, subject
+    SELECT access_log.id, time_ms, actor, private.value AS address, action, count, subject
     FROM access_log LEFT JOIN private ON private.id = access_log.address";
 
 /// Who does something.
@@ -120,22 +120,22 @@ pub struct AccessEntry {
 
 impl AccessEntry {
     fn from_row(row: &SqlRow) -> Result<Self> {
-        let number: u64 = row.get(0)?;
+        let number: u64 = row.get("id")?;
         let unreadable = || damaged(format!("entry {number} of the access log is unreadable"));
         let decode = |bytes: Vec<u8>| addresses::decode(&bytes).ok_or_else(unreadable);
-        let address = row.get::<Option<Vec<u8>>>(3)?.map(decode).transpose()?;
-        let name: String = row.get(4)?;
+        let address = row.get::<Option<Vec<u8>>>("address")?.map(decode).transpose()?;
+        let name: String = row.get("action")?;
         let action = AccessAction::ALL.into_iter().find(|action| action.name() == name);
         let mut entry = Self {
             number,
-            time: row.get(1)?,
-            actor: Principal { name: row.get(2)?, address },
+            time: row.get("time_ms")?,
+            actor: Principal { name: row.get("actor")?, address },
             action: action.ok_or_else(unreadable)?,
-            count: row.get(5)?,
+            count: row.get("count")?,
             records: Vec::new(),
             token: None,
         };
-        let subject: String = row.get(6)?;
+        let subject: String = row.get("subject")?;
         match entry.action {
             AccessAction::CreateToken | AccessAction::RevokeToken => entry.token = Some(subject),
             _ => entry.records = parse_ids(&subject).ok_or_else(unreadable)?,
@@ -241,10 +241,7 @@ fn insert(
         count.into(),
         subject.into(),
     ];
-    sql.insert(
-        "access_log (time_ms, actor, address, address_ms, action, count, subject)",
-        vec![row],
-    )
+    sql.insert("access_log (time_ms, actor, address, address_ms, action, count, subject)", &[row])
 }
 
 fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Principal, u64>) -> Result<()> {
@@ -271,7 +268,7 @@ fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Principal, u64>) -> Result<()
             &[refused.into(), refused.into(), REFUSAL_ENTRIES_MAX.into()],
         )?;
         let addresses: Vec<Option<u64>> =
-            deleted.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
+            deleted.iter().map(|row| row.get("address")).collect::<Result<_>>()?;
         private::wipe(sql, addresses.into_iter().flatten())?;
     }
     Ok(())

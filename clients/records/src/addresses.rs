@@ -42,11 +42,11 @@ impl Database {
         while self.read(|sql| sql.query_one(&due, &[last.into()]))?.is_some() {
             expired += self.write_with_reserve(|sql| {
                 let rows = sql.query(&due, &[last.into()])?;
-                let ids = |at| rows.iter().map(|row| row.get(at)).collect::<Result<Vec<u64>>>();
-                private::wipe(sql, ids(1)?)?;
+                let ids = |name| rows.iter().map(|row| row.get(name)).collect::<Result<Vec<u64>>>();
+                private::wipe(sql, ids("address")?)?;
                 let text =
                     "UPDATE access_log SET address = NULL, address_ms = NULL WHERE id IN (?*)";
-                sql.query_in(text, ids(0)?)?;
+                sql.query_in(text, ids("id")?)?;
                 Ok(rows.len() as u64)
             })?;
         }

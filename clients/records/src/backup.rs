@@ -68,7 +68,7 @@ fn copy_database(sql: &mut Sql, source: &str) -> Result<()> {
     create_all(sql, "index")?;
     let tables = "SELECT name FROM main.sqlite_schema WHERE type = 'table' ORDER BY name = 'sqlite_sequence'";
     for row in sql.query(tables, &[])? {
-        let table = row.get::<String>(0)?.replace('"', "\"\"");
+        let table = row.get::<String>("name")?.replace('"', "\"\"");
         // Only `sqlite_sequence` has rows, which the other tables have put there.
         sql.script(&format!(
             "DELETE FROM main.\"{table}\"; INSERT INTO main.\"{table}\" SELECT * FROM source.\"{table}\""
@@ -81,7 +81,9 @@ fn copy_database(sql: &mut Sql, source: &str) -> Result<()> {
 
 fn create_all(sql: &mut Sql, kind: &str) -> Result<()> {
     let text = "SELECT sql FROM source.sqlite_schema WHERE type = ? AND name NOT GLOB 'sqlite_*'";
-    sql.query(text, &[kind.into()])?.iter().try_for_each(|row| sql.script(&row.get::<String>(0)?))
+    sql.query(text, &[kind.into()])?
+        .iter()
+        .try_for_each(|row| sql.script(&row.get::<String>("sql")?))
 }
 
 fn file_problem(file: &Path, error: &io::Error) -> Problem {

@@ -52,8 +52,9 @@ impl Database {
                 let mut old = Vec::new();
                 let mut recent = Vec::new();
                 for row in sql.query(&due, &values)? {
-                    let list = if row.get::<TimeMs>(1)? <= now { &mut old } else { &mut recent };
-                    list.push(row.get(0)?);
+                    let list =
+                        if row.get::<TimeMs>("forget_ms")? <= now { &mut old } else { &mut recent };
+                    list.push(row.get("id")?);
                 }
                 calls::delete(sql, &old)?;
                 calls::wipe(sql, &recent)?;

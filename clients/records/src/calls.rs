@@ -164,7 +164,7 @@ impl Database {
                         SET ended_ms = ended.column2, has_failed = ended.column3,
                             due_ms = CASE WHEN ended.column4 < forget_ms THEN ended.column4 ELSE forget_ms END
                         FROM (VALUES (?*)) AS ended WHERE calls.id = ended.column1";
-            sql.execute_rows(text, rows.into_values().flatten().collect(), 4)
+            sql.execute_rows(text, Vec::from_iter(rows.into_values()).as_flattened(), 4)
         })
     }
 }
@@ -174,13 +174,13 @@ impl CallRow {
         let halves = |bytes: [u8; 64]| {
             std::array::from_fn(|half| std::array::from_fn(|at| bytes[32 * half + at]))
         };
-        let end = if row.get(6)? { CallEnd::Failed } else { CallEnd::Delivered };
+        let end = if row.get("has_failed")? { CallEnd::Failed } else { CallEnd::Delivered };
         Ok(Self {
-            id: row.get(1)?,
-            is_idempotent: row.get(2)?,
-            created: row.get(3)?,
-            secrets: row.get::<Option<[u8; 64]>>(4)?.map(halves),
-            end: row.get::<Option<TimeMs>>(5)?.map(end),
+            id: row.get("id")?,
+            is_idempotent: row.get("is_idempotent")?,
+            created: row.get("created_ms")?,
+            secrets: row.get::<Option<[u8; 64]>>("secrets")?.map(halves),
+            end: row.get::<Option<TimeMs>>("ended_ms")?.map(end),
             claims: Vec::new(),
         })
     }
@@ -202,24 +202,28 @@ impl CallRow {
 
 impl ClaimRow {
     fn read(row: &SqlRow) -> Result<Self> {
-        let position: usize = row.get(7)?;
-        let cost: Option<Amount> = row.get(11)?;
+        let position: usize = row.get("position")?;
+        let cost: Option<Amount> = row.get("cost")?;
         let state = match cost {
-            None if row.get(13)? => JobState::Rejected,
+            None if row.get("is_rejected")? => JobState::Rejected,
             None => JobState::Open,
-            Some(_) if row.get::<u64>(12)? > 0 => JobState::Answered,
+            Some(_) if row.get::<u64>("record_count")? > 0 => JobState::Answered,
             Some(_) => JobState::Failed,
         };
         let claim = Claim {
-            job: row.get(10)?,
-            requests: position..position + row.get::<usize>(8)?,
-            first_index: row.get(9)?,
+            job: row.get("job")?,
+            requests: position..position + row.get::<usize>("count")?,
+            first_index: row.get("first_index")?,
             state,
-            storage: if row.get(14)? { Persistence::Stored } else { Persistence::Unstored },
+            storage: if row.get("is_stored")? {
+                Persistence::Stored
+            } else {
+                Persistence::Unstored
+            },
             cost: cost.unwrap_or_default(),
-            fee: row.get(15)?,
+            fee: row.get("fee")?,
         };
-        Ok(Self { claim, account: row.get(16)?, nonce: row.get(17)? })
+        Ok(Self { claim, account: row.get("account")?, nonce: row.get("nonce")? })
     }
 
     /// Whether `part` could be paid for twice if the claimant went on.
@@ -243,10 +247,10 @@ fn load<'a>(
     // PostgreSQL has no statistics of hashes, and would otherwise read all calls in the order of their ids.
     let text = "
         WITH found AS MATERIALIZED (SELECT * FROM calls WHERE key_hash IN (?*))
-        SELECT calls.key_hash, calls.id, calls.is_idempotent, calls.created_ms, private.value,
-            calls.ended_ms, calls.has_failed, claims.position, claims.count, claims.first_index,
-            jobs.job, jobs.cost, jobs.record_count, jobs.is_rejected, jobs.is_stored, jobs.fee,
-            jobs.account, jobs.nonce
+        SELECT calls.key_hash, calls.id, calls.is_idempotent, calls.created_ms,
+            private.value AS secrets, calls.ended_ms, calls.has_failed, claims.position, claims.count,
+            claims.first_index, jobs.job, jobs.cost, jobs.record_count, jobs.is_rejected,
+            jobs.is_stored, jobs.fee, jobs.account, jobs.nonce
         FROM found AS calls
         LEFT JOIN private ON private.id = calls.id
         LEFT JOIN claims ON claims.call = calls.id
@@ -254,8 +258,8 @@ fn load<'a>(
         ORDER BY calls.id, claims.job, claims.position";
     let mut found = CallsByHash::new();
     for row in sql.query_in(text, hashes.iter().copied().collect::<BTreeSet<_>>())? {
-        let calls = found.entry(row.get(0)?).or_default();
-        let id: u64 = row.get(1)?;
+        let calls = found.entry(row.get("key_hash")?).or_default();
+        let id: u64 = row.get("id")?;
         let mut call = match calls.pop_if(|last| last.id == id) {
             Some(call) => call,
             None => CallRow::read(&row)?,
@@ -272,7 +276,7 @@ fn load_unended(sql: &mut Sql, ended: &[EndedCall]) -> Result<BTreeMap<Vec<u8>, 
     let hashes: BTreeSet<i64> = hashes.collect::<Result<_>>()?;
     let text = "SELECT private.value, calls.id FROM calls JOIN private ON private.id = calls.id
                 WHERE calls.key_hash IN (?*) AND calls.ended_ms IS NULL AND private.value IS NOT NULL";
-    sql.query_in(text, hashes)?.iter().map(|row| Ok((row.get(0)?, row.get(1)?))).collect()
+    sql.query_in(text, hashes)?.iter().map(|row| Ok((row.get("value")?, row.get("id")?))).collect()
 }
 
 /// For each part, those of its requests that are among the `positions` of the order.
@@ -369,9 +373,9 @@ pub(crate) fn claim(
     }
     sql.insert(
         "calls (id, account, key_hash, is_idempotent, created_ms, due_ms, forget_ms)",
-        new_calls,
+        &new_calls,
     )?;
-    sql.insert("claims (job, call, position, count, first_index)", new_claims)
+    sql.insert("claims (job, call, position, count, first_index)", &new_claims)
 }
 
 fn claimed(why: &str) -> Problem {
@@ -394,9 +398,14 @@ pub(crate) fn claims_of_jobs(
 ) -> Result<Vec<ClaimOfJob>> {
     let text = "SELECT job, call, position, first_index, count FROM claims WHERE job IN (?*)";
     let read = |row: &SqlRow| {
-        let first: usize = row.get(3)?;
-        let indices = first..first + row.get::<usize>(4)?;
-        Ok(ClaimOfJob { job_row: row.get(0)?, call: row.get(1)?, position: row.get(2)?, indices })
+        let first: usize = row.get("first_index")?;
+        let indices = first..first + row.get::<usize>("count")?;
+        Ok(ClaimOfJob {
+            job_row: row.get("job")?,
+            call: row.get("call")?,
+            position: row.get("position")?,
+            indices,
+        })
     };
     sql.query_in(text, job_rows)?.iter().map(read).collect()
 }
@@ -406,7 +415,7 @@ pub(crate) fn release(sql: &mut Sql, job_row: u64) -> Result<()> {
     let text = "SELECT DISTINCT call FROM claims WHERE job = ? AND NOT EXISTS (
                     SELECT 1 FROM claims AS other WHERE other.call = claims.call AND other.job <> claims.job)";
     let rows = sql.query(text, &[job_row.into()])?;
-    delete(sql, &rows.iter().map(|row| row.get(0)).collect::<Result<Vec<_>>>()?)?;
+    delete(sql, &rows.iter().map(|row| row.get("call")).collect::<Result<Vec<_>>>()?)?;
     sql.execute("DELETE FROM claims WHERE job = ?", &[job_row.into()]).map(drop)
 }
 
@@ -416,8 +425,8 @@ pub(crate) fn wipe(sql: &mut Sql, ids: &[u64]) -> Result<()> {
     let mut idempotent = Vec::new();
     let mut others = Vec::new();
     for row in sql.query_in("SELECT id, is_idempotent FROM calls WHERE id IN (?*)", ids.to_vec())? {
-        let list = if row.get(1)? { &mut idempotent } else { &mut others };
-        list.push(row.get(0)?);
+        let list = if row.get("is_idempotent")? { &mut idempotent } else { &mut others };
+        list.push(row.get("id")?);
     }
     delete(sql, &others)?;
     private::wipe(sql, idempotent.clone())?;

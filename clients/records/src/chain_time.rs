@@ -36,7 +36,7 @@ impl Clocks {
 
     /// For what belongs to no chain.
     pub(crate) fn of_any_chain(sql: &mut Sql, host: TimeMs) -> Result<Self> {
-        Self::from_row(sql.query_one("SELECT MAX(proven_ms) FROM chains", &[])?, host)
+        Self::from_row(sql.query_one("SELECT MAX(proven_ms) AS proven_ms FROM chains", &[])?, host)
     }
 
     /// For each chain that has an account.
@@ -44,12 +44,13 @@ impl Clocks {
         let text = "SELECT DISTINCT accounts.chain, proven_ms
                     FROM accounts LEFT JOIN chains ON chains.chain = accounts.chain
                     ORDER BY accounts.chain";
-        let read = |row: &SqlRow| Ok((row.get(0)?, Self { host, proven: row.get(1)? }));
+        let read =
+            |row: &SqlRow| Ok((row.get("chain")?, Self { host, proven: row.get("proven_ms")? }));
         sql.query(text, &[])?.iter().map(read).collect()
     }
 
     fn from_row(row: Option<SqlRow>, host: TimeMs) -> Result<Self> {
-        Ok(Self { host, proven: row.map_or(Ok(None), |row| row.get(0))? })
+        Ok(Self { host, proven: row.map_or(Ok(None), |row| row.get("proven_ms"))? })
     }
 
     /// The time that has certainly come. Periods end by this.

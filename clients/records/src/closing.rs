@@ -33,14 +33,15 @@ fn delete(sql: &mut Sql, job: JobId, replaced_by: Option<TxId>) -> Result<()> {
     let text =
         "SELECT id, account, nonce, tx_id, fee, input FROM jobs WHERE job = ? AND cost IS NULL";
     let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(()) };
-    let id: u64 = row.get(0)?;
-    let account = row.get(1)?;
-    let nonce = row.get(2)?;
-    private::wipe(sql, [row.get(5)?])?;
+    let id: u64 = row.get("id")?;
+    let account = row.get("account")?;
+    let nonce = row.get("nonce")?;
+    private::wipe(sql, [row.get("input")?])?;
     // If the ledger has refused the job, it has still taken the fee. The charge of a nonce that another
     // transaction has, or may get, stays.
-    if replaced_by.is_none() && spending::is_last_of_nonce(sql, account, nonce, row.get(3)?)? {
-        spending::settle(sql, account, nonce, row.get(4)?)?;
+    if replaced_by.is_none() && spending::is_last_of_nonce(sql, account, nonce, row.get("tx_id")?)?
+    {
+        spending::settle(sql, account, nonce, row.get("fee")?)?;
     }
     calls::release(sql, id)?;
     sql.execute("DELETE FROM jobs WHERE id = ?", &[id.into()]).map(drop)

@@ -7,7 +7,7 @@ use palisade_protocol::units::TimeMs;
 
 use crate::proofs::ProofSource;
 use crate::record::{private_text, shown_reference};
-use crate::search::{self, Cursor, SortOrder, by_first_column, missing_row};
+use crate::search::{self, Cursor, SortOrder, by_row_id, missing_row};
 use crate::sql::{Sql, SqlRow};
 use crate::{Database, DecisionRecord, Filter, RecordState, Result, body};
 
@@ -170,35 +170,32 @@ pub(crate) fn load(sql: &mut Sql, rows: &[u64]) -> Result<Vec<LoadedRecord>> {
     complete(sql, own)
 }
 
-/// Most of the time of an export goes to the driver's work for each column, so three numbers share one.
 fn select_own(body: &str) -> String {
     format!(
-        "SELECT records.id, records.job, records.body_bytes * 256 + records.state * 2 + records.is_error,
-            private.reference, private.decision, {body}, records.time_ms
+        "SELECT records.id, records.job, records.body_bytes, records.state, records.is_error,
+            private.reference, private.decision, {body} AS body, records.time_ms
          FROM records LEFT JOIN private ON private.id = records.body"
     )
 }
 
 fn read_own(sql: &mut Sql, rows: &[u64]) -> Result<Vec<OwnColumns>> {
     let text = format!("{} WHERE records.id IN (?*)", select_own("private.value"));
-    let found = by_first_column(sql.query_in(&text, rows.iter().copied())?)?;
+    let found = by_row_id(sql.query_in(&text, rows.iter().copied())?)?;
     rows.iter().map(|row| OwnColumns::read(found.get(row).ok_or_else(missing_row)?)).collect()
 }
 
 impl OwnColumns {
     fn read(row: &SqlRow) -> Result<Self> {
-        let numbers: usize = row.get(2)?;
-        let [flags, ..] = numbers.to_le_bytes();
         Ok(Self {
-            row: row.get(0)?,
-            job_row: row.get(1)?,
-            time: row.get(6)?,
-            state: RecordState::from_code((flags / 2).into())?,
-            is_error: flags % 2 == 1,
-            bytes: numbers / 256,
-            reference: shown_reference(row, 3)?,
-            decision: private_text(row, 4)?,
-            body: row.get(5)?,
+            row: row.get("id")?,
+            job_row: row.get("job")?,
+            time: row.get("time_ms")?,
+            state: RecordState::from_code(row.get("state")?)?,
+            is_error: row.get("is_error")?,
+            bytes: row.get("body_bytes")?,
+            reference: shown_reference(row, "reference")?,
+            decision: private_text(row, "decision")?,
+            body: row.get("body")?,
         })
     }
 }

@@ -13,9 +13,9 @@ const PAGE_BYTES: usize = 8 << 20;
 /// The name, the type and the place in the primary key, or 0, of each column of a table.
 const SQLITE_COLUMNS: &str = "SELECT name, type, pk FROM pragma_table_info(?) ORDER BY cid";
 const POSTGRES_COLUMNS: &str = "
-    SELECT attname::text, format_type(atttypid, NULL),
+    SELECT attname::text AS name, format_type(atttypid, NULL) AS type,
         COALESCE((SELECT place FROM pg_index, unnest(indkey) WITH ORDINALITY AS keys (number, place)
-                  WHERE indrelid = attrelid AND indisprimary AND number = attnum), 0)
+                  WHERE indrelid = attrelid AND indisprimary AND number = attnum), 0) AS pk
     FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped
     ORDER BY attnum";
 
@@ -147,16 +147,16 @@ impl Table {
         let mut columns = Vec::new();
         let mut key = Vec::new();
         for row in sql.query(text, &[name.into()])? {
-            let kind = match row.get::<String>(1)?.to_ascii_lowercase().as_str() {
+            let kind = match row.get::<String>("type")?.to_ascii_lowercase().as_str() {
                 "text" => ColumnKind::Text,
                 "blob" | "bytea" => ColumnKind::Bytes,
                 _ => ColumnKind::Integer,
             };
-            let place: u64 = row.get(2)?;
+            let place: u64 = row.get("pk")?;
             if place > 0 {
                 key.push((place, columns.len()));
             }
-            columns.push(Column { name: row.get(0)?, kind });
+            columns.push(Column { name: row.get("name")?, kind });
         }
         if key.is_empty() {
             return Err(damaged(format!("the table {name} has no primary key")));
@@ -184,12 +184,12 @@ impl Table {
 
         let long = self.columns.iter().filter(|column| column.kind != ColumnKind::Integer);
         let lengths = long.map(|column| format!(" + COALESCE(length({}), 0)", column.name));
-        let sizes = format!("SELECT 0{} {rest}", String::from_iter(lengths));
+        let sizes = format!("SELECT 0{} AS bytes {rest}", String::from_iter(lengths));
         let mut count = 0;
         let mut bytes = 0;
         for row in source.query(&sizes, &with_limit(PAGE_ROWS))? {
             count += 1;
-            bytes += row.get::<usize>(0)?;
+            bytes += row.get::<usize>("bytes")?;
             if bytes >= PAGE_BYTES {
                 break;
             }
@@ -207,7 +207,7 @@ impl Table {
             }
         }
         let insert = format!("INSERT INTO {name} ({all}) {} VALUES (?*)", schema::own_ids(target));
-        target.execute_rows(&insert, values, width)?;
+        target.execute_rows(&insert, &values, width)?;
         Ok(Some(count as u64))
     }
 
@@ -215,9 +215,9 @@ impl Table {
     fn value(&self, row: &SqlRow, at: usize) -> Result<SqlValue> {
         let Column { name, kind } = &self.columns[at];
         let value = match kind {
-            ColumnKind::Integer => row.get(at).map(SqlValue::Integer),
-            ColumnKind::Text => row.get(at).map(SqlValue::Text),
-            ColumnKind::Bytes => row.get(at).map(SqlValue::Bytes),
+            ColumnKind::Integer => row.get(name).map(SqlValue::Integer),
+            ColumnKind::Text => row.get(name).map(SqlValue::Text),
+            ColumnKind::Bytes => row.get(name).map(SqlValue::Bytes),
         };
         value.map_err(|_| damaged(format!("a value of {}.{name} has the wrong type", self.name)))
     }

@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use crate::fair_lock::FairLocks;
 use crate::open_references::OpenReferences;
 use crate::postgres::Pooling;
-use crate::sql::{Durability, Sql, WRITE_LOCK};
+use crate::sql::{BUSY_TIMEOUT, Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
 use crate::{Location, Result, Retention, damaged, retention, schema, unavailable};
 
-/// The most connections that are kept for later. Each of SQLite's has a thread.
+/// The most connections that are kept for later.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// A database of records. Clones share their connections.
@@ -172,7 +172,7 @@ impl Database {
         let mut sql = self.connection()?;
         sql.script("PRAGMA synchronous = FULL; PRAGMA busy_timeout = 0")?;
         let emptied = sql.script("PRAGMA wal_checkpoint(TRUNCATE)");
-        sql.script(&format!("PRAGMA busy_timeout = {}", sqlite::BUSY_TIMEOUT.as_millis()))?;
+        sql.script(&format!("PRAGMA busy_timeout = {}", BUSY_TIMEOUT.as_millis()))?;
         emptied
     }
 

@@ -104,7 +104,8 @@ pub(crate) fn erase_rows(sql: &mut Sql, rows: &[u64], by: &Principal) -> Result<
                 LEFT JOIN records AS other ON other.call = records.call AND other.position = records.position
                 WHERE records.id IN (?*)";
     let attempts = sql.query_in(text, rows.iter().copied())?;
-    let attempts: BTreeSet<u64> = attempts.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
+    let attempts: BTreeSet<u64> =
+        attempts.iter().map(|row| row.get("id")).collect::<Result<_>>()?;
     let mut attempts = search::by_rows(sql, &Vec::from_iter(attempts))?;
     // Records that are not stored are included, because their calls and jobs may still have salts and
     // secrets. Only the stored ones are counted and logged.

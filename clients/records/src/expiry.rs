@@ -118,18 +118,18 @@ fn expire_batch(sql: &mut Sql, chain: ChainId, now: TimeMs, by: &Principal) -> R
     let mut rows = Vec::new();
     let mut finished = Vec::new();
     for job in due_jobs(sql, chain, now)? {
-        let first: u64 = job.get(1)?;
-        let end = first + job.get::<u64>(2)?;
+        let first: u64 = job.get("first_record")?;
+        let end = first + job.get::<u64>("record_count")?;
         let text =
             "SELECT id FROM records WHERE id >= ? AND id < ? AND body IS NOT NULL ORDER BY id";
         let stored = sql.query(text, &[first.into(), end.into()])?;
         // A job stays due until a pass finds none of its records stored, so one that spans several
         // transactions is not forgotten.
         if stored.is_empty() {
-            finished.push(job.get::<u64>(0)?);
+            finished.push(job.get::<u64>("id")?);
         }
         for row in stored.iter().take(BATCH_RECORDS - rows.len()) {
-            rows.push(row.get(0)?);
+            rows.push(row.get("id")?);
         }
         if rows.len() == BATCH_RECORDS {
             break;

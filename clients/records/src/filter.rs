@@ -187,11 +187,12 @@ pub(crate) fn matching_models(
     let mut roots = Vec::from_iter(model.parse::<Digest>());
     roots.extend(further);
     for row in sql.query("SELECT id, root, name, listing FROM models", &[])? {
-        let root = row.get(1)?;
-        if is_name_of(model, &row.get::<String>(2)?) || row.get::<String>(3)? == model {
+        let root = row.get("root")?;
+        if is_name_of(model, &row.get::<String>("name")?) || row.get::<String>("listing")? == model
+        {
             roots.push(root);
         }
-        all.push((row.get(0)?, root));
+        all.push((row.get("id")?, root));
     }
     all.retain(|(_, root)| roots.contains(root));
     Ok(all)

@@ -33,9 +33,9 @@ impl Database {
         };
         Ok(Some(OpenJob {
             id: *job,
-            tx: row.get(0)?,
-            input: row.get(1)?,
-            is_rejected: row.get(2)?,
+            tx: row.get("tx")?,
+            input: row.get("value")?,
+            is_rejected: row.get("is_rejected")?,
         }))
     }
 
@@ -45,7 +45,7 @@ impl Database {
         let Some(row) = self.read(|sql| sql.query_one(text, &[(*job).into()]))? else {
             return Ok(None);
         };
-        parse_job_part(*job, &row.get::<Vec<u8>>(0)?).map(Some)
+        parse_job_part(*job, &row.get::<Vec<u8>>("job_part")?).map(Some)
     }
 
     /// Makes one pass over the wallet's open jobs that were signed at least `age_min` ago. It closes those
@@ -89,7 +89,7 @@ impl Database {
         let mut closed = 0;
         let mut first_problem = None;
         for row in self.read(|sql| sql.query(text, &values))? {
-            let id = row.get(0)?;
+            let id = row.get("job")?;
             if is_skipped(id) {
                 continue;
             }
@@ -119,12 +119,12 @@ pub(crate) fn open(
     let row = match sql.query_one(text, &[job.id.into()])? {
         None => sql.next_id("jobs")?,
         Some(known) => {
-            let row: u64 = known.get(0)?;
+            let row: u64 = known.get("id")?;
             // Only a closed job has a cost. It keeps its row, which its records refer to.
-            if known.get::<Option<u64>>(2)?.is_some() {
+            if known.get::<Option<u64>>("cost")?.is_some() {
                 return Ok(Opened { row, has_ended: true });
             }
-            private::wipe(sql, [known.get(1)?])?;
+            private::wipe(sql, [known.get("input")?])?;
             sql.execute("DELETE FROM jobs WHERE id = ?", &[row.into()])?;
             row
         }
@@ -135,7 +135,7 @@ pub(crate) fn open(
     if job.first_job != job.id {
         let text = "SELECT first_input FROM jobs WHERE first_job = ? LIMIT 1";
         if let Some(earlier) = sql.query_one(text, &[job.first_job.into()])? {
-            first_input = earlier.get(0)?;
+            first_input = earlier.get("first_input")?;
         }
     }
     // A retention may count from this, so a slow clock must not date it back.
@@ -144,7 +144,7 @@ pub(crate) fn open(
     sql.insert(
         "jobs (id, job, first_job, account, nonce, tx_id, fee, model_root, opened_ms, is_rejected,
                is_stored, input, first_input, tx, positions, missing_count)",
-        vec![[
+        &[[
             row.into(),
             job.id.into(),
             job.first_job.into(),
@@ -176,7 +176,7 @@ pub(crate) fn wipe_secrets(sql: &mut Sql, job_rows: impl IntoIterator<Item = u64
                 WHERE jobs.id IN (?*)";
     let mut secrets = Vec::new();
     for row in sql.query_in(text, job_rows)? {
-        secrets.extend(row.get::<Option<u64>>(0)?);
+        secrets.extend(row.get::<Option<u64>>("secret")?);
     }
     private::wipe(sql, secrets)
 }

@@ -90,7 +90,9 @@ impl Database {
                     WHERE chain = ? AND address = ? AND next_nonce IS NOT NULL";
         let row = self.read(|sql| sql.query_one(text, &[(*chain).into(), (*account).into()]))?;
         let Some(row) = row else { return Ok(0) };
-        Ok(proven_nonce.saturating_sub(row.get(0)?).saturating_add(row.get(1)?))
+        Ok(proven_nonce
+            .saturating_sub(row.get("next_nonce")?)
+            .saturating_add(row.get("skipped_nonces")?))
     }
 }
 
@@ -170,7 +172,7 @@ impl Journal for DatabaseJournal {
                     WHERE transactions.id = ? AND chain = ? AND is_rejected = 0";
         let row =
             self.database.read(|sql| sql.query_one(text, &[(*id).into(), (*chain).into()]))?;
-        row.map(|row| row.get(0)).transpose()
+        row.map(|row| row.get("bytes")).transpose()
     }
 
     fn close_job(&self, job: &JobId, ending: JobEnding<'_>) -> Result<()> {
@@ -185,16 +187,16 @@ impl AccountLock for DatabaseLock<'_> {
 
     fn transactions(&mut self) -> Result<Vec<StoredTx>> {
         let Some(account) = self.account else { return Ok(Vec::new()) };
-        let text = "SELECT transactions.id, nonce, bytes, is_rejected, private.value
+        let text = "SELECT transactions.id, nonce, bytes, is_rejected, private.value AS secret
                     FROM transactions LEFT JOIN private ON private.id = transactions.secret
                     WHERE account = ? ORDER BY nonce";
         let read = |row: &SqlRow| {
             Ok(StoredTx {
-                id: row.get(0)?,
-                nonce: row.get(1)?,
-                bytes: row.get(2)?,
-                is_rejected: row.get(3)?,
-                secret: row.get::<Option<_>>(4)?.map(JobSecret),
+                id: row.get("id")?,
+                nonce: row.get("nonce")?,
+                bytes: row.get("bytes")?,
+                is_rejected: row.get("is_rejected")?,
+                secret: row.get::<Option<_>>("secret")?.map(JobSecret),
             })
         };
         self.wallet.sql().query(text, &[account.into()])?.iter().map(read).collect()
@@ -255,7 +257,7 @@ impl DatabaseLock<'_> {
 fn read_account(sql: &mut Sql, chain: ChainId, address: Address) -> Result<(Option<u64>, u64)> {
     let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
     match sql.query_one(text, &[chain.into(), address.into()])? {
-        Some(row) => Ok((Some(row.get(0)?), row.get(1)?)),
+        Some(row) => Ok((Some(row.get("id")?), row.get("revision")?)),
         None => Ok((None, 0)),
     }
 }
@@ -271,7 +273,7 @@ fn store_transactions(
     for row in
         sql.query_in("DELETE FROM transactions WHERE id IN (?*) RETURNING secret", replaced)?
     {
-        secrets.extend(row.get::<Option<u64>>(0)?);
+        secrets.extend(row.get::<Option<u64>>("secret")?);
     }
     private::wipe(sql, secrets)?;
     let mut rows = Vec::new();
@@ -292,5 +294,5 @@ fn store_transactions(
             sql.execute(text, &[tx.is_rejected.into(), account.into(), tx.id.into()])?;
         }
     }
-    sql.insert("transactions (id, account, nonce, is_rejected, secret, bytes)", rows)
+    sql.insert("transactions (id, account, nonce, is_rejected, secret, bytes)", &rows)
 }

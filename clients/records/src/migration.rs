@@ -244,7 +244,8 @@ fn check_pages(sql: &mut Sql) -> Result<()> {
     if !sql.is_sqlite() {
         return Ok(());
     }
-    let finding = sql.query_one("PRAGMA quick_check(1)", &[])?.map(|row| row.get::<String>(0));
+    let finding =
+        sql.query_one("PRAGMA quick_check(1)", &[])?.map(|row| row.get::<String>("quick_check"));
     match finding.transpose()? {
         Some(finding) if finding != "ok" => {
             Err(damaged(format!("the file is damaged, and was not migrated: {finding}")))

@@ -40,7 +40,7 @@ impl Database {
             let mut by_case = BTreeMap::<_, Vec<_>>::new();
             for row in sql.query(text, &[])? {
                 let Notice { case, filter } =
-                    serde_json::from_slice(&row.get::<Vec<u8>>(0)?).map_err(damaged)?;
+                    serde_json::from_slice(&row.get::<Vec<u8>>("value")?).map_err(damaged)?;
                 by_case.entry(case).or_default().push(filter);
             }
             let mut erased = BTreeSet::new();
@@ -77,7 +77,7 @@ impl Database {
     pub(crate) fn expire_notices(&self, now: TimeMs) -> Result<()> {
         let text = "SELECT id FROM erasure_notices WHERE due_ms <= ?";
         let due = self.read(|sql| sql.query(text, &[now.into()]))?;
-        let due: Vec<u64> = due.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
+        let due: Vec<u64> = due.iter().map(|row| row.get("id")).collect::<Result<_>>()?;
         if due.is_empty() {
             return Ok(());
         }
@@ -107,7 +107,7 @@ fn newest_unstored(sql: &mut Sql, now: TimeMs) -> Result<Option<TimeMs>> {
     let text = "SELECT time_ms FROM records WHERE time_ms >= ? AND state = ?
                 ORDER BY time_ms DESC LIMIT 1";
     let newest = sql.query_one(text, &[since.into(), RecordState::Unstored.code().into()])?;
-    newest.map(|row| row.get(0)).transpose()
+    newest.map(|row| row.get("time_ms")).transpose()
 }
 
 fn append(sql: &mut Sql, filter: &Filter, due: TimeMs) -> Result<()> {
@@ -118,5 +118,5 @@ fn append(sql: &mut Sql, filter: &Filter, due: TimeMs) -> Result<()> {
     let mut rows = NewPrivateRows::new(sql)?;
     let id = rows.add(Some(serde_json::to_vec(&notice).map_err(damaged)?));
     rows.append(sql)?;
-    sql.insert("erasure_notices (id, due_ms)", vec![[id.into(), due.into()]])
+    sql.insert("erasure_notices (id, due_ms)", &[[id.into(), due.into()]])
 }

@@ -126,14 +126,14 @@ fn open_jobs(sql: &mut Sql) -> Result<Vec<OpenJobRow>> {
     // the job is still collected, and its erased requests stay erased.
     let now = palisade_clock::wall();
     let read = |row: &SqlRow| {
-        let opened: TimeMs = row.get(5)?;
-        let is_rejected: bool = row.get(6)?;
+        let opened: TimeMs = row.get("opened_ms")?;
+        let is_rejected: bool = row.get("is_rejected")?;
         Ok(OpenJobRow {
-            row: row.get(0)?,
-            job: row.get(1)?,
-            first_job: row.get(2)?,
-            chain: row.get(3)?,
-            model: row.get(4)?,
+            row: row.get("id")?,
+            job: row.get("job")?,
+            first_job: row.get("first_job")?,
+            chain: row.get("chain")?,
+            model: row.get("model_root")?,
             opened,
             is_rejected,
             is_abandoned: is_rejected || opened.0.abs_diff(now.0) > DAY_MS,
@@ -193,7 +193,7 @@ fn indices_by_id(
     let text = "SELECT call, position FROM records WHERE id IN (?*)";
     let mut selected: BTreeSet<(u64, u64)> = BTreeSet::new();
     for row in sql.query_in(text, records.iter().map(|found| found.row))? {
-        selected.insert((row.get(0)?, row.get(1)?));
+        selected.insert((row.get("call")?, row.get("position")?));
     }
     let in_calls = (0..).zip(writer::positions_in_calls(sql, open.row)?);
     Ok(Some(in_calls.filter(|(_, it)| selected.contains(it)).map(|(index, _)| index).collect()))
@@ -228,7 +228,7 @@ fn erase_requests(
     for (_, (call, position)) in in_calls.filter(|(index, _)| indices.contains(index)) {
         let text = "SELECT id FROM records WHERE call = ? AND position = ?";
         for row in sql.query(text, &[call.into(), position.into()])? {
-            attempts.push(row.get(0)?);
+            attempts.push(row.get("id")?);
         }
     }
     input.erase(sql, &indices)?;

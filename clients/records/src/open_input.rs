@@ -63,13 +63,13 @@ impl OpenInput {
                     FROM jobs JOIN private ON private.id = jobs.input
                     WHERE jobs.id = ? AND cost IS NULL AND private.value IS NOT NULL";
         let Some(row) = sql.query_one(text, &[job_row.into()])? else { return Ok(None) };
-        let erased = row.get::<Option<Vec<u8>>>(2)?.unwrap_or_default();
+        let erased = row.get::<Option<Vec<u8>>>("erased")?.unwrap_or_default();
         Ok(Some(Self {
             job_row,
-            job: row.get(0)?,
-            row: row.get(1)?,
+            job: row.get("job")?,
+            row: row.get("input")?,
             erased: erased.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect(),
-            bytes: row.get(3)?,
+            bytes: row.get("value")?,
         }))
     }
 

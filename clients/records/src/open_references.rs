@@ -76,15 +76,15 @@ impl OpenReferences {
 impl StoredJob {
     fn read(row: &SqlRow) -> Result<Self> {
         Ok(Self {
-            id: row.get(0)?,
-            first_job: row.get(1)?,
-            account: row.get(2)?,
-            model: row.get(3)?,
-            nonce: row.get(4)?,
-            is_rejected: row.get(5)?,
-            input: row.get(6)?,
-            opened: row.get(7)?,
-            row: row.get(8)?,
+            id: row.get("job")?,
+            first_job: row.get("first_job")?,
+            account: row.get("account")?,
+            model: row.get("model_root")?,
+            nonce: row.get("nonce")?,
+            is_rejected: row.get("is_rejected")?,
+            input: row.get("input")?,
+            opened: row.get("opened_ms")?,
+            row: row.get("id")?,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::Problem;
 
 use crate::sql::Sql;
 use crate::{Location, Result, unavailable};
@@ -24,7 +24,7 @@ pub(crate) fn connect_for_maintenance(location: &Location) -> Result<Sql> {
 /// Fails with `records.unavailable` if the database stays in use. In SQLite, the connection then keeps all
 /// others out until it is dropped.
 pub(crate) fn require_none(sql: &mut Sql, location: &Location) -> Result<()> {
-    let is_alone = if sql.is_sqlite() { lock_out_others(sql)? } else { others_leave(sql)? };
+    let is_alone = sql.lock_out_others(WAIT)?.map_or_else(|| others_leave(sql), Ok)?;
     if is_alone {
         return Ok(());
     }
@@ -36,19 +36,6 @@ fn in_use(location: &Location) -> Problem {
         "Stop each palisade gateway and all else that uses it, and repeat this command. \
          palisade testnet down stops a testnet's gateway.",
     )
-}
-
-/// With a write-ahead log, each connection holds a shared lock on the file for as long as it is open.
-fn lock_out_others(sql: &mut Sql) -> Result<bool> {
-    sql.script(&format!("PRAGMA busy_timeout = {}", WAIT.as_millis()))?;
-    match sql.script("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT") {
-        Err(problem) if is_busy(&problem) => Ok(false),
-        result => result.map(|()| true),
-    }
-}
-
-fn is_busy(problem: &Problem) -> bool {
-    problem.code == ErrorCode::RecordsUnavailable && problem.detail.contains("database is locked")
 }
 
 fn others_leave(sql: &mut Sql) -> Result<bool> {

@@ -104,12 +104,13 @@ fn due_open_jobs(sql: &mut Sql, chain: ChainId, host: TimeMs) -> Result<BTreeMap
     let mut due = BTreeMap::new();
     let Some(period) = retention::read(sql)? else { return Ok(due) };
     let text = format!(
-        "SELECT job, opened_ms, CAST(LENGTH(positions) / 8 - COALESCE(LENGTH(erased), 0) / 4 AS BIGINT)
+        "SELECT job, opened_ms,
+            CAST(LENGTH(positions) / 8 - COALESCE(LENGTH(erased), 0) / 4 AS BIGINT) AS requests
          FROM jobs WHERE cost IS NULL AND is_stored = 1 AND {OF_CHAIN}"
     );
     for row in sql.query(&text, &[chain.into()])? {
-        if period.end(row.get(1)?).is_some_and(|end| end <= host) {
-            due.insert(row.get(0)?, row.get(2)?);
+        if period.end(row.get("opened_ms")?).is_some_and(|end| end <= host) {
+            due.insert(row.get("job")?, row.get("requests")?);
         }
     }
     Ok(due)

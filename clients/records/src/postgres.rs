@@ -16,9 +16,9 @@ use zeroize::Zeroizing;
 
 use self::parameters::{Setting, given_address, is_socket, require_readable_files, split_settings};
 pub(crate) use self::parameters::{check_one_host, check_url};
-pub(crate) use self::refusals::explain;
+pub(crate) use self::refusals::failure;
 use crate::location::malformed;
-use crate::sql::{STATEMENTS_CACHED, failure};
+use crate::sql::STATEMENTS_CACHED;
 use crate::{Result, unavailable};
 
 /// Time limit for connecting to one address of the server, and for preparing a session.

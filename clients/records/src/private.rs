@@ -39,7 +39,7 @@ impl NewPrivateRows {
     }
 
     pub(crate) fn append(self, sql: &mut Sql) -> Result<()> {
-        sql.insert("private (id, reference, decision, value)", self.rows)
+        sql.insert("private (id, reference, decision, value)", &self.rows)
     }
 }
 

@@ -8,7 +8,7 @@ use palisade_protocol::digest::JobId;
 
 use crate::contents::{self, LoadedRecord};
 use crate::record::parse_job_part;
-use crate::search::{self, by_first_column, missing_row};
+use crate::search::{self, by_row_id, missing_row};
 use crate::sql::Sql;
 use crate::{Database, DecisionRecord, RecordId, RecordState, Result, damaged};
 
@@ -61,13 +61,13 @@ impl Database {
 pub(crate) fn statement_of(sql: &mut Sql, job: JobId) -> Result<Option<Proof>> {
     let text = "SELECT job_part FROM jobs WHERE job = ? AND job_part IS NOT NULL";
     let row = sql.query_one(text, &[job.into()])?;
-    row.map(|row| parse_job_part(job, &row.get::<Vec<u8>>(0)?)).transpose()
+    row.map(|row| parse_job_part(job, &row.get::<Vec<u8>>("job_part")?)).transpose()
 }
 
 /// The leaves of the job with this id in `jobs`. It has none if no answer is known.
 pub(crate) fn leaves_of(sql: &mut Sql, job_row: u64) -> Result<JobLeaves> {
     let row = sql.query_one("SELECT hashes FROM leaves WHERE job = ?", &[job_row.into()])?;
-    row.map_or_else(|| Ok(JobLeaves::default()), |row| parse_leaves(&row.get::<Vec<u8>>(0)?))
+    row.map_or_else(|| Ok(JobLeaves::default()), |row| parse_leaves(&row.get::<Vec<u8>>("hashes")?))
 }
 
 fn parse_leaves(bytes: &[u8]) -> Result<JobLeaves> {
@@ -132,18 +132,18 @@ impl ProofSource {
         });
         let text = format!(
             "SELECT jobs.id, jobs.job_part,
-                CASE WHEN jobs.record_count <= {SMALL_JOB_REQUESTS} THEN leaves.hashes END
+                CASE WHEN jobs.record_count <= {SMALL_JOB_REQUESTS} THEN leaves.hashes END AS hashes
              FROM jobs LEFT JOIN leaves ON leaves.job = jobs.id WHERE jobs.id IN (?*)"
         );
         let job_rows = BTreeSet::from_iter(records.iter().map(|loaded| loaded.job_row));
-        let jobs = by_first_column(sql.query_in(&text, job_rows)?)?;
+        let jobs = by_row_id(sql.query_in(&text, job_rows)?)?;
         for loaded in records {
             let LoadedRecord { job_row, record: DecisionRecord { id, .. }, .. } = loaded;
             if self.current.as_ref().is_none_or(|(current, _)| *current != job_row) {
                 let job = jobs.get(&job_row).ok_or_else(missing_row)?;
                 let mut builder = None;
-                if let Some(job_part) = job.get::<Option<Vec<u8>>>(1)? {
-                    let leaves = match job.get::<Option<Vec<u8>>>(2)? {
+                if let Some(job_part) = job.get::<Option<Vec<u8>>>("job_part")? {
+                    let leaves = match job.get::<Option<Vec<u8>>>("hashes")? {
                         Some(bytes) => parse_leaves(&bytes)?,
                         None => leaves_of(sql, job_row)?,
                     };

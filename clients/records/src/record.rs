@@ -174,13 +174,13 @@ pub(crate) fn reference_of(request: &[u8]) -> Option<String> {
 }
 
 /// Reads a column of `private`.
-pub(crate) fn private_text(row: &SqlRow, column: usize) -> Result<Option<String>> {
+pub(crate) fn private_text(row: &SqlRow, column: &str) -> Result<Option<String>> {
     let text = row.get::<Option<Vec<u8>>>(column)?.map(String::from_utf8).transpose();
     text.map_err(|_| damaged("a reference or decision is not UTF-8"))
 }
 
 /// Reads `private.reference` as [`DecisionRecord::reference`] has it.
-pub(crate) fn shown_reference(row: &SqlRow, column: usize) -> Result<Option<String>> {
+pub(crate) fn shown_reference(row: &SqlRow, column: &str) -> Result<Option<String>> {
     let without_tags = |whole: String| match CaseName::written(&whole) {
         case if case.len() < whole.len() => case.to_owned(),
         _ => whole,

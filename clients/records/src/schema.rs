@@ -123,7 +123,7 @@ pub(crate) fn advance_sequences(sql: &mut Sql) -> Result<()> {
 
 pub(crate) fn setting(sql: &mut Sql, name: &str) -> Result<Option<String>> {
     let row = sql.query_one("SELECT value FROM settings WHERE name = ?", &[name.into()])?;
-    row.map(|row| row.get(0)).transpose()
+    row.map(|row| row.get("value")).transpose()
 }
 
 pub(crate) fn set_setting(sql: &mut Sql, name: &str, value: &str) -> Result<()> {

@@ -14,10 +14,10 @@ use crate::{Database, DecisionRecord, Filter, RecordId, RecordState, Result, dam
 
 /// Outer joins keep the planner to this order, and make a missing row an error instead of a gap.
 const SELECT_RECORDS: &str = "
-    SELECT records.id, jobs.job, records.id - jobs.first_record, records.time_ms, accounts.chain,
-        accounts.address, models.root, models.listing, models.name, private.reference,
+    SELECT records.id, jobs.job, records.id - jobs.first_record AS request, records.time_ms,
+        accounts.chain, accounts.address, models.root, models.listing, models.name, private.reference,
         private.decision, records.state, jobs.expires_ms, records.body_bytes, records.call,
-        records.position, records.job, records.body, records.is_error
+        records.position, records.job AS job_row, records.body, records.is_error
     FROM records
     LEFT JOIN jobs ON jobs.id = records.job
     LEFT JOIN accounts ON accounts.id = jobs.account
@@ -56,27 +56,27 @@ impl Cursor {
 
 impl RecordRow {
     fn read(row: &SqlRow) -> Result<Self> {
-        let names: [String; 2] = [row.get(7)?, row.get(8)?];
+        let names: [String; 2] = [row.get("listing")?, row.get("name")?];
         let record = DecisionRecord {
-            id: RecordId { job: row.get(1)?, index: row.get(2)? },
-            time: row.get(3)?,
-            is_error: row.get(18)?,
-            chain: row.get(4)?,
-            wallet: row.get(5)?,
-            model: row.get(6)?,
+            id: RecordId { job: row.get("job")?, index: row.get("request")? },
+            time: row.get("time_ms")?,
+            is_error: row.get("is_error")?,
+            chain: row.get("chain")?,
+            wallet: row.get("address")?,
+            model: row.get("root")?,
             model_name: names.into_iter().find(|name| !name.is_empty()),
-            reference: shown_reference(row, 9)?,
-            decision: private_text(row, 10)?,
-            state: RecordState::from_code(row.get(11)?)?,
-            expires: row.get(12)?,
-            bytes: row.get(13)?,
+            reference: shown_reference(row, "reference")?,
+            decision: private_text(row, "decision")?,
+            state: RecordState::from_code(row.get("state")?)?,
+            expires: row.get("expires_ms")?,
+            bytes: row.get("body_bytes")?,
         };
         Ok(Self {
-            row: row.get(0)?,
-            call: row.get(14)?,
-            position: row.get(15)?,
-            job_row: row.get(16)?,
-            body: row.get(17)?,
+            row: row.get("id")?,
+            call: row.get("call")?,
+            position: row.get("position")?,
+            job_row: row.get("job_row")?,
+            body: row.get("body")?,
             record,
         })
     }
@@ -162,7 +162,7 @@ impl Database {
         let text = "SELECT job FROM jobs WHERE job >= ? AND job <= ? LIMIT 2";
         match &self.read(|sql| sql.query(text, &[first.into(), last.into()]))?[..] {
             [] => Ok(None),
-            [only] => only.get(0).map(Some),
+            [only] => only.get("job").map(Some),
             _ => refuse!(ErrorCode::Usage, "several jobs begin with {prefix}; give more digits"),
         }
     }
@@ -265,8 +265,8 @@ fn cursor_of(sql: &mut Sql, id: RecordId) -> Result<Cursor> {
 pub(crate) fn rows_of_job(sql: &mut Sql, job: JobId) -> Result<Range<u64>> {
     let text = "SELECT first_record, record_count FROM jobs WHERE job = ? AND cost IS NOT NULL";
     let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(0..0) };
-    let first: u64 = row.get(0)?;
-    Ok(first..first + row.get::<u64>(1)?)
+    let first: u64 = row.get("first_record")?;
+    Ok(first..first + row.get::<u64>("record_count")?)
 }
 
 /// For each id its row in `records`, if it is a record.
@@ -275,9 +275,12 @@ pub(crate) fn rows_of(sql: &mut Sql, ids: &[RecordId]) -> Result<Vec<Option<u64>
                 WHERE job IN (?*) AND cost IS NOT NULL";
     let mut jobs = BTreeMap::new();
     for job in sql.query_in(text, BTreeSet::from_iter(ids.iter().map(|id| id.job)))? {
-        let first: u64 = job.get(1)?;
-        let has_gaps = job.get::<u64>(3)? > 0;
-        jobs.insert(job.get::<JobId>(0)?, (first..first + job.get::<u64>(2)?, has_gaps));
+        let first: u64 = job.get("first_record")?;
+        let has_gaps = job.get::<u64>("missing_count")? > 0;
+        jobs.insert(
+            job.get::<JobId>("job")?,
+            (first..first + job.get::<u64>("record_count")?, has_gaps),
+        );
     }
     let place = |id: &RecordId| {
         let (rows, has_gaps) = jobs.get(&id.job)?;
@@ -286,7 +289,7 @@ pub(crate) fn rows_of(sql: &mut Sql, ids: &[RecordId]) -> Result<Vec<Option<u64>
     // In any other job, a row that is missing is damage.
     let in_doubt = ids.iter().filter_map(place).filter(|(_, has_gaps)| *has_gaps);
     let text = "SELECT id FROM records WHERE id IN (?*)";
-    let present = by_first_column(sql.query_in(text, in_doubt.map(|(row, _)| row))?)?;
+    let present = by_row_id(sql.query_in(text, in_doubt.map(|(row, _)| row))?)?;
     let exists = |(row, has_gaps): &(u64, bool)| !has_gaps || present.contains_key(row);
     Ok(ids.iter().map(|id| place(id).filter(exists).map(|(row, _)| row)).collect())
 }
@@ -306,7 +309,7 @@ pub(crate) fn by_id(sql: &mut Sql, id: RecordId) -> Result<Option<RecordRow>> {
 pub(crate) fn by_rows(sql: &mut Sql, rows: &[u64]) -> Result<Vec<RecordRow>> {
     let found =
         sql.query_in(&format!("{SELECT_RECORDS} WHERE records.id IN (?*)"), rows.to_vec())?;
-    let found = by_first_column(found)?;
+    let found = by_row_id(found)?;
     rows.iter().map(|row| RecordRow::read(found.get(row).ok_or_else(missing_row)?)).collect()
 }
 
@@ -320,8 +323,8 @@ pub(crate) fn select_in(
     rows.iter().map(RecordRow::read).collect()
 }
 
-pub(crate) fn by_first_column(rows: Vec<SqlRow>) -> Result<BTreeMap<u64, SqlRow>> {
-    rows.into_iter().map(|row| Ok((row.get(0)?, row))).collect()
+pub(crate) fn by_row_id(rows: Vec<SqlRow>) -> Result<BTreeMap<u64, SqlRow>> {
+    rows.into_iter().map(|row| Ok((row.get("id")?, row))).collect()
 }
 
 pub(crate) fn missing_row() -> Problem {

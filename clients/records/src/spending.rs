@@ -28,7 +28,7 @@ impl Database {
             let today = day_of(Clocks::of_chain(sql, *chain, palisade_clock::wall())?.earlier());
             sql.query_one(text, &[(*chain).into(), (*account).into(), today.into()])
         })?;
-        row.map_or(Ok(Amount::ZERO), |row| row.get(0))
+        row.map_or(Ok(Amount::ZERO), |row| row.get("spent"))
     }
 
     /// Moves spending to today if a clock that was ahead has dated it. The limit would otherwise not be
@@ -65,9 +65,9 @@ pub(crate) fn charge(
                 WHERE accounts.id = ?";
     let row = sql.query_one(text, &[nonce.into(), account.into()])?;
     let row = row.ok_or_else(|| damaged("an account is missing"))?;
-    let mut day: u64 = row.get(0)?;
-    let mut spent: Amount = row.get(1)?;
-    let mut before = row.get::<Option<Amount>>(2)?.unwrap_or_default();
+    let mut day: u64 = row.get("spending_day")?;
+    let mut spent: Amount = row.get("spent")?;
+    let mut before = row.get::<Option<Amount>>("amount")?.unwrap_or_default();
     let clocks = Clocks::of_account(sql, account, palisade_clock::wall())?;
     // An account that was never charged has day 0, and its chain may have no proven time yet.
     if day == 0 || day_of(clocks.earlier()) > day {
@@ -112,7 +112,7 @@ pub(crate) fn settle(sql: &mut Sql, account: u64, nonce: u64, cost: Amount) -> R
     // There is no charge if the payment had no limit, or if it was counted on an earlier day. Its refund
     // must not raise today's allowance.
     let Some(row) = sql.query_one(text, &[account.into(), nonce.into()])? else { return Ok(()) };
-    let before: Amount = row.get(0)?;
+    let before: Amount = row.get("amount")?;
     let text = "UPDATE charges SET amount = ? WHERE account = ? AND nonce = ?";
     sql.execute(text, &[cost.into(), account.into(), nonce.into()])?;
     let text = "UPDATE accounts SET spent = spent - ? + ? WHERE id = ?";

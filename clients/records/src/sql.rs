@@ -1,31 +1,28 @@
 //! [`Sql`]: one blocking connection to either database. Placeholders are written `?`.
 
-mod driver;
+mod postgres;
+mod sqlite;
 mod value;
 
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::Problem;
 use palisade_sdk::CommitError;
 use sha2::Sha256;
-use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::time::timeout;
 
-pub(crate) use self::driver::failure;
-use self::driver::{Driver, StatementKind, StatementResult};
+use self::postgres::PostgresSession;
+pub(crate) use self::sqlite::BUSY_TIMEOUT;
+use self::sqlite::SqliteSession;
 pub(crate) use self::value::{SqlRow, SqlValue};
 use crate::location::{Location, LocationKind};
-use crate::postgres::{self, Pooling};
-use crate::{Result, damaged, sqlite, unavailable};
+use crate::postgres::Pooling;
+use crate::{Result, damaged};
 
 /// The number of prepared statements of a connection.
 pub(crate) const STATEMENTS_CACHED: usize = 256;
 /// The most rows in one statement. Lengths are powers of two, so that few statements are prepared.
 const CHUNK_ROWS_MAX: usize = 256;
-/// How long PostgreSQL may take for a statement, which includes waiting for another replica's lock.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of the advisory lock that a writer holds in PostgreSQL: "palisade" in ASCII.
 pub(crate) const WRITE_LOCK: i64 = 0x7061_6c69_7361_6465;
@@ -42,15 +39,29 @@ pub(crate) struct Sql {
     location: Location,
     /// What an error begins with.
     name: String,
-    /// `None` after an error that leaves the state of the session unknown.
-    driver: Option<Driver>,
-    /// It has no thread: the caller drives it. `None` only while this is dropped.
-    runtime: Option<Runtime>,
-    /// Whether the next statement is the first since the connection was idle.
-    was_idle: bool,
-    /// How long PostgreSQL may take for a statement; `None` after [`Self::lift_time_limits`].
-    time_limit: Option<Duration>,
+    session: Session,
+    /// Whether it has settings that the next caller must not get.
+    is_altered: bool,
     hasher: Option<Hmac<Sha256>>,
+}
+
+enum Session {
+    Sqlite(SqliteSession),
+    Postgres(PostgresSession),
+}
+
+#[derive(Clone, Copy)]
+enum Statement<'a> {
+    Execute(&'a str, &'a [SqlValue]),
+    Query(&'a str, &'a [SqlValue]),
+    /// Several statements without parameters.
+    Script(&'a str),
+}
+
+#[derive(Default)]
+struct StatementResult {
+    rows: Vec<SqlRow>,
+    changed: u64,
 }
 
 impl Sql {
@@ -59,18 +70,17 @@ impl Sql {
     }
 
     pub(crate) fn connect_with(location: &Location, pooling: Pooling) -> Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(unavailable)?;
-        let mut sql = Self {
-            location: location.clone(),
-            name: location.to_string(),
-            driver: None,
-            runtime: Some(runtime),
-            was_idle: false,
-            time_limit: Some(STATEMENT_TIMEOUT),
-            hasher: None,
+        let name = location.to_string();
+        let session = match &location.0 {
+            LocationKind::Sqlite(path) => {
+                SqliteSession::open(path).map(Session::Sqlite).map_err(sqlite::failure)
+            }
+            LocationKind::Postgres { url, password_file } => {
+                PostgresSession::open(url, password_file.as_deref(), pooling).map(Session::Postgres)
+            }
         };
-        sql.start_session(pooling)?;
-        Ok(sql)
+        let session = session.map_err(|problem| locate(location, &name, problem))?;
+        Ok(Self { location: location.clone(), name, session, is_altered: false, hasher: None })
     }
 
     /// Makes errors begin with `name` in place of the location.
@@ -82,49 +92,39 @@ impl Sql {
     /// Lets statements, and the pauses between them, take any time. No other caller gets the connection
     /// afterwards.
     pub(crate) fn lift_time_limits(&mut self) -> Result<()> {
-        if !self.is_sqlite() {
-            self.script(postgres::NO_TIME_LIMITS)?;
-        }
-        self.time_limit = None;
-        Ok(())
+        self.is_altered = true;
+        let Session::Postgres(session) = &mut self.session else { return Ok(()) };
+        session.lift_time_limits().map_err(|problem| locate(&self.location, &self.name, problem))
     }
 
-    fn start_session(&mut self, pooling: Pooling) -> Result<()> {
-        let Some(runtime) = &self.runtime else { return Err(closed()) };
-        let driver = match &self.location.0 {
-            LocationKind::Sqlite(path) => {
-                runtime.block_on(sqlite::connect(path)).map(Driver::Sqlite)
-            }
-            LocationKind::Postgres { url, password_file } => runtime
-                .block_on(postgres::connect(url, password_file.as_deref(), pooling))
-                .map(Driver::Postgres),
-        };
-        self.driver = Some(driver.map_err(|problem| self.locate(problem))?);
-        Ok(())
-    }
-
-    pub(crate) fn is_sqlite(&self) -> bool {
-        self.location.path().is_some()
+    pub(crate) const fn is_sqlite(&self) -> bool {
+        matches!(self.session, Session::Sqlite(_))
     }
 
     /// Marks the connection as idle. Returns whether it can be used again.
     pub(crate) fn mark_idle(&mut self) -> bool {
-        self.was_idle = true;
-        self.driver.is_some() && self.time_limit.is_some()
+        match &mut self.session {
+            Session::Sqlite(_) => !self.is_altered,
+            Session::Postgres(session) => session.mark_idle() && !self.is_altered,
+        }
     }
 
-    /// Ends the session, and with it its transaction and its locks.
-    pub(crate) fn abandon(&mut self) {
-        self.driver = None;
+    /// Keeps all other connections out of a SQLite file until this one is dropped. Returns whether they
+    /// have left within `wait`, or `None` for PostgreSQL, which has no such lock.
+    pub(crate) fn lock_out_others(&mut self, wait: Duration) -> Result<Option<bool>> {
+        let Session::Sqlite(session) = &self.session else { return Ok(None) };
+        self.is_altered = true;
+        let is_alone = session.lock_out_others(wait).map_err(sqlite::failure);
+        is_alone.map(Some).map_err(|problem| locate(&self.location, &self.name, problem))
     }
 
     /// Returns the number of rows that the statement has changed.
     pub(crate) fn execute(&mut self, text: &str, values: &[SqlValue]) -> Result<u64> {
-        Ok(self.run(StatementKind::Execute, text, values.to_vec())?.changed)
+        Ok(self.run(Statement::Execute(text, values))?.changed)
     }
 
     pub(crate) fn query(&mut self, text: &str, values: &[SqlValue]) -> Result<Vec<SqlRow>> {
-        Ok(self.run(StatementKind::Query, text, values.to_vec())?.rows)
+        Ok(self.run(Statement::Query(text, values))?.rows)
     }
 
     pub(crate) fn query_one(&mut self, text: &str, values: &[SqlValue]) -> Result<Option<SqlRow>> {
@@ -133,37 +133,37 @@ impl Sql {
 
     /// Runs a query that always gives one number.
     pub(crate) fn number(&mut self, text: &str, values: &[SqlValue]) -> Result<u64> {
-        self.query_one(text, values)?.ok_or_else(|| damaged("a row is missing"))?.get(0)
+        self.query_one(text, values)?.ok_or_else(|| damaged("a row is missing"))?.first()
     }
 
     /// Runs several statements without parameters.
     pub(crate) fn script(&mut self, text: &str) -> Result<()> {
-        self.run(StatementKind::Script, text, Vec::new()).map(drop)
+        self.run(Statement::Script(text)).map(drop)
     }
 
     /// Adds rows to `table (column, ...)`.
     pub(crate) fn insert<const N: usize>(
         &mut self,
         into: &str,
-        rows: Vec<[SqlValue; N]>,
+        rows: &[[SqlValue; N]],
     ) -> Result<()> {
-        self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.into_flattened(), N)
+        self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.as_flattened(), N)
     }
 
     /// Runs a statement in which `(?*)` stands for any number of rows with `width` values each.
     pub(crate) fn execute_rows(
         &mut self,
         text: &str,
-        values: Vec<SqlValue>,
+        mut values: &[SqlValue],
         width: usize,
     ) -> Result<()> {
         let row = format!("({})", vec!["?"; width].join(","));
-        let mut rest = values.into_iter();
-        while let Some(exponent) = (rest.len() / width).checked_ilog2() {
+        while let Some(exponent) = (values.len() / width).checked_ilog2() {
             let count = CHUNK_ROWS_MAX.min(1 << exponent);
-            let chunk = rest.by_ref().take(count * width).collect();
+            let (chunk, rest) = values.split_at(count * width);
             let text = text.replace("(?*)", &vec![row.as_str(); count].join(","));
-            self.run(StatementKind::Execute, &text, chunk)?;
+            self.execute(&text, chunk)?;
+            values = rest;
         }
         Ok(())
     }
@@ -226,9 +226,10 @@ impl Sql {
             Ok(value) => self.script("COMMIT").map(|()| value).map_err(CommitError::InDoubt),
             Err(problem) => Err(CommitError::NotApplied(problem)),
         };
-        // SQLite refuses this if the error has ended the transaction already.
-        if result.is_err() && self.script("ROLLBACK").is_err() && !self.is_sqlite() {
-            self.abandon();
+        // SQLite refuses this if the error has ended the transaction already. If PostgreSQL fails, its
+        // session ends, and the transaction with it.
+        if result.is_err() {
+            drop(self.script("ROLLBACK"));
         }
         result
     }
@@ -245,65 +246,19 @@ impl Sql {
         Ok(i64::from_be_bytes(std::array::from_fn(|at| hash[at])))
     }
 
-    fn run(
-        &mut self,
-        operation: StatementKind,
-        text: &str,
-        values: Vec<SqlValue>,
-    ) -> Result<StatementResult> {
-        let was_idle = std::mem::take(&mut self.was_idle);
-        let is_sqlite = self.is_sqlite();
-        let (Some(runtime), Some(driver)) = (&self.runtime, &mut self.driver) else {
-            return Err(closed());
+    fn run(&mut self, statement: Statement<'_>) -> Result<StatementResult> {
+        let result = match &mut self.session {
+            Session::Sqlite(session) => session.run(statement).map_err(sqlite::failure),
+            Session::Postgres(session) => session.run(statement),
         };
-        let values_to_repeat = if was_idle && !is_sqlite { values.clone() } else { Vec::new() };
-        let statement = Box::pin(driver.run(operation, text, values));
-        let result = match self.time_limit.filter(|_| !is_sqlite) {
-            Some(limit) => runtime.block_on(async { timeout(limit, statement).await }),
-            None => Ok(runtime.block_on(statement)),
-        };
-        let problem = match result {
-            Ok(Ok(outcome)) => return Ok(outcome),
-            Ok(Err(error)) if is_sqlite => return Err(self.locate(failure(&error))),
-            // The server ends idle sessions, and may have restarted. The first statement of a caller
-            // reads, locks or begins a transaction, so it can be repeated.
-            Ok(Err(_)) if was_idle => {
-                self.abandon();
-                self.start_session(Pooling::Checked)?;
-                return self.run(operation, text, values_to_repeat);
-            }
-            Ok(Err(error)) => failure(&error),
-            Err(_) => postgres::no_answer(STATEMENT_TIMEOUT),
-        };
-        self.abandon();
-        Err(self.locate(problem))
-    }
-
-    fn locate(&self, problem: Problem) -> Problem {
-        let problem = match self.location.path() {
-            Some(path) => sqlite::explain(path, problem),
-            None => problem,
-        };
-        Problem { detail: format!("{}: {}", self.name, problem.detail), ..problem }
+        result.map_err(|problem| locate(&self.location, &self.name, problem))
     }
 }
 
-fn closed() -> Problem {
-    Problem::new(ErrorCode::RecordsUnavailable, "the connection to the database was lost")
-}
-
-impl Drop for Sql {
-    fn drop(&mut self) {
-        let Some(runtime) = self.runtime.take() else { return };
-        // SQLite's last connection moves the log into the database when it is closed, so that a copy of
-        // that one file is complete. A thread of a runtime must not wait for that.
-        if let Some(driver) = self.driver.take()
-            && Handle::try_current().is_err()
-        {
-            drop(
-                runtime.block_on(async { timeout(CLOSE_TIMEOUT, Box::pin(driver.close())).await }),
-            );
-        }
-        runtime.shutdown_background();
-    }
+fn locate(location: &Location, name: &str, problem: Problem) -> Problem {
+    let problem = match location.path() {
+        Some(path) => crate::sqlite::explain(path, problem),
+        None => problem,
+    };
+    Problem { detail: format!("{name}: {}", problem.detail), ..problem }
 }

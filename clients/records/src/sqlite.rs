@@ -11,44 +11,19 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat};
 use palisade_api::{ErrorCode, Problem};
-use sqlx::ConnectOptions as _;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
-use crate::sql::{STATEMENTS_CACHED, failure};
 use crate::{Result, damaged, unavailable};
 
 /// Enough for the log of one transaction of an erasure, and for moving the log into the database.
 const RESERVE_BYTES: u32 = 16 << 20;
-/// How long a statement waits for another process.
-pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The device and inode of a file, which change if somebody replaces it.
 pub(crate) type FileIdentity = (u64, u64);
-
-pub(crate) async fn connect(path: &Path) -> Result<SqliteConnection> {
-    let options = SqliteConnectOptions::new()
-        .filename(path)
-        .busy_timeout(BUSY_TIMEOUT)
-        .statement_cache_capacity(STATEMENTS_CACHED)
-        .row_buffer_size(1024)
-        .pragma("synchronous", "FULL")
-        // Otherwise erased bytes would stay in the free parts of the file.
-        .pragma("secure_delete", "ON")
-        // Temporary files would have private bytes that no erasure reaches.
-        .pragma("temp_store", "MEMORY")
-        // In pages of 4 KiB. The log then stays well below the reserve.
-        .pragma("wal_autocheckpoint", "2000")
-        // A negative size is in KiB.
-        .pragma("cache_size", "-8192")
-        .disable_statement_logging();
-    options.connect().await.map_err(|error| failure(&error))
-}
 
 /// `None` if there is no database yet.
 ///

@@ -28,8 +28,8 @@ const PAGE_BYTES: usize = 4 << 20;
 /// Only stored records have the hash of a reference.
 const SELECT_CANDIDATES: &str = "
     SELECT records.id, records.reference_hash, records.is_error, records.body, records.body_bytes,
-        records.time_ms, jobs.job, records.id - jobs.first_record, jobs.account, jobs.model_root,
-        jobs.expires_ms
+        records.time_ms, jobs.job, records.id - jobs.first_record AS request, jobs.account,
+        jobs.model_root, jobs.expires_ms
     FROM records LEFT JOIN jobs ON jobs.id = records.job";
 
 /// What two requests must share, besides their [`Case`], for one to get the answer of the other.
@@ -107,7 +107,7 @@ impl Database {
             let Some(row) = sql.query_one(text, &[scope.chain.into(), scope.wallet.into()])? else {
                 return Ok(Lookup { standings, watermark });
             };
-            let wanted = Wanted::new(sql, row.get(0)?, scope.model, cases.iter().flatten())?;
+            let wanted = Wanted::new(sql, row.get("id")?, scope.model, cases.iter().flatten())?;
             let mut found = HashMap::new();
             for (case, job) in self.in_open_jobs(sql, &wanted)? {
                 if job.is_rejected {
@@ -232,8 +232,11 @@ impl<'a> Wanted<'a> {
         let text = "SELECT id, reference_hash FROM records WHERE id >= ?";
         let mut ids: Vec<SqlValue> = Vec::new();
         for row in sql.query(text, &[watermark.0.into()])? {
-            if row.get::<Option<i64>>(1)?.is_some_and(|hash| self.references.contains_key(&hash)) {
-                ids.push(row.get::<u64>(0)?.into());
+            if row
+                .get::<Option<i64>>("reference_hash")?
+                .is_some_and(|hash| self.references.contains_key(&hash))
+            {
+                ids.push(row.get::<u64>("id")?.into());
             }
         }
         sql.query_in(&format!("{SELECT_CANDIDATES} WHERE records.id IN (?*)"), ids)
@@ -243,18 +246,20 @@ impl<'a> Wanted<'a> {
     fn candidates(&self, rows: &[SqlRow], now: TimeMs) -> Result<Vec<Candidate>> {
         let mut candidates = Vec::new();
         for row in rows {
-            let is_error: bool = row.get(2)?;
+            let is_error: bool = row.get("is_error")?;
             // Only a gateway removes expired records by itself.
-            let has_expired = row.get::<Option<TimeMs>>(10)?.is_some_and(|end| end <= now);
-            let is_own = row.get::<u64>(8)? == self.account && row.get::<Digest>(9)? == self.model;
+            let has_expired =
+                row.get::<Option<TimeMs>>("expires_ms")?.is_some_and(|end| end <= now);
+            let is_own = row.get::<u64>("account")? == self.account
+                && row.get::<Digest>("model_root")? == self.model;
             if is_own && !is_error && !has_expired {
                 candidates.push(Candidate {
-                    row: row.get(0)?,
-                    reference: row.get(1)?,
-                    body: row.get(3)?,
-                    bytes: row.get(4)?,
-                    time: row.get(5)?,
-                    id: RecordId { job: row.get(6)?, index: row.get(7)? },
+                    row: row.get("id")?,
+                    reference: row.get("reference_hash")?,
+                    body: row.get("body")?,
+                    bytes: row.get("body_bytes")?,
+                    time: row.get("time_ms")?,
+                    id: RecordId { job: row.get("job")?, index: row.get("request")? },
                 });
             }
         }
@@ -282,7 +287,7 @@ impl<'a> Wanted<'a> {
             let text = "SELECT id, value FROM private WHERE id IN (?*) AND value IS NOT NULL";
             let mut bodies = BTreeMap::new();
             for row in sql.query_in(text, page.iter().map(|it| it.body))? {
-                bodies.insert(row.get::<u64>(0)?, row.get::<Vec<u8>>(1)?);
+                bodies.insert(row.get::<u64>("id")?, row.get::<Vec<u8>>("value")?);
             }
             for Candidate { body, time, id, .. } in page {
                 // It was erased since it was listed.

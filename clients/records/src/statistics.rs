@@ -36,9 +36,10 @@ pub(crate) fn restrict(sql: &mut Sql) -> Result<()> {
         return Ok(());
     }
     let text = format!(
-        "SELECT quote_ident(attname), format_type(atttypid, atttypmod), COALESCE(attstattarget, -1)::int,
+        "SELECT quote_ident(attname) AS name, format_type(atttypid, atttypmod) AS type,
+             COALESCE(attstattarget, -1)::int AS target,
              (SELECT COUNT(*) FROM pg_stats WHERE schemaname = nspname AND tablename = relname
-                  AND pg_stats.attname = pg_attribute.attname)
+                  AND pg_stats.attname = pg_attribute.attname) AS samples
          FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid
              JOIN pg_namespace ON pg_namespace.oid = relnamespace
          WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped AND attname NOT IN ('{}')",
@@ -47,14 +48,14 @@ pub(crate) fn restrict(sql: &mut Sql) -> Result<()> {
     for table in schema::tables() {
         let mut changes = Vec::new();
         for row in sql.query(&text, &[table.into()])? {
-            let column: String = row.get(0)?;
-            if row.get::<i64>(2)? != 0 {
+            let column: String = row.get("name")?;
+            if row.get::<i64>("target")? != 0 {
                 changes.push(format!("ALTER {column} SET STATISTICS 0"));
             }
             // Only a superuser may delete from `pg_statistic`. But a column loses its statistics when
             // its type is set, and the same type rewrites no row.
-            if row.get::<u64>(3)? > 0 {
-                changes.push(format!("ALTER {column} TYPE {}", row.get::<String>(1)?));
+            if row.get::<u64>("samples")? > 0 {
+                changes.push(format!("ALTER {column} TYPE {}", row.get::<String>("type")?));
             }
         }
         if !changes.is_empty() {

@@ -88,12 +88,12 @@ impl NamedToken {
     const COLUMNS: &str = "name, role, created_ms, revoked_ms";
 
     fn from_row(row: &SqlRow) -> Result<Self> {
-        let role = row.get::<String>(1)?.parse();
+        let role = row.get::<String>("role")?.parse();
         Ok(Self {
-            name: row.get(0)?,
+            name: row.get("name")?,
             role: role.map_err(|_| damaged("a token has an unknown role"))?,
-            created: row.get(2)?,
-            revoked: row.get(3)?,
+            created: row.get("created_ms")?,
+            revoked: row.get("revoked_ms")?,
         })
     }
 }
@@ -141,7 +141,7 @@ impl Database {
                 hash.as_bytes().as_slice().into(),
                 palisade_clock::wall().into(),
             ];
-            sql.insert("tokens (name, role, hash, created_ms)", vec![row])?;
+            sql.insert("tokens (name, role, hash, created_ms)", &[row])?;
             access_log::append_token(sql, by, AccessAction::CreateToken, name)
         })?;
         Ok(secret)
@@ -156,7 +156,7 @@ impl Database {
         self.write_with_reserve(|sql| {
             let known =
                 sql.query_one("SELECT revoked_ms FROM tokens WHERE name = ?", &[name.into()])?;
-            let revoked: Option<TimeMs> = known.ok_or_else(|| unknown(name))?.get(0)?;
+            let revoked: Option<TimeMs> = known.ok_or_else(|| unknown(name))?.get("revoked_ms")?;
             if revoked.is_some() {
                 return Ok(());
             }
@@ -177,7 +177,7 @@ impl Database {
         let query =
             format!("SELECT {}, hash FROM tokens WHERE revoked_ms IS NULL", NamedToken::COLUMNS);
         let rows = self.read(|sql| sql.query(&query, &[]))?;
-        let by_hash = rows.iter().map(|row| Ok((row.get(4)?, NamedToken::from_row(row)?)));
+        let by_hash = rows.iter().map(|row| Ok((row.get("hash")?, NamedToken::from_row(row)?)));
         Ok(ValidTokens { by_hash: by_hash.collect::<Result<_>>()? })
     }
 }

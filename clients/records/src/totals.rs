@@ -158,12 +158,12 @@ impl Database {
 impl RecordGroup {
     fn read(row: &SqlRow) -> Result<Self> {
         Ok(Self {
-            day: TimeMs(row.get::<u64>(0)? * DAY_MS),
-            model: row.get(1)?,
-            decision_hash: row.get(2)?,
-            state: RecordState::from_code(row.get(3)?)?,
-            is_error: row.get(4)?,
-            count: row.get(5)?,
+            day: TimeMs(row.get::<u64>("day")? * DAY_MS),
+            model: row.get("model")?,
+            decision_hash: row.get("decision_hash")?,
+            state: RecordState::from_code(row.get("state")?)?,
+            is_error: row.get("is_error")?,
+            count: row.get("count")?,
         })
     }
 
@@ -215,7 +215,7 @@ fn matching_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
 fn count_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
     let Some(condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
     let text = format!(
-        "SELECT time_ms / {DAY_MS}, model, decision_hash, state, is_error, COUNT(*)
+        "SELECT time_ms / {DAY_MS} AS day, model, decision_hash, state, is_error, COUNT(*) AS count
          FROM records WHERE {} GROUP BY 1, 2, 3, 4, 5",
         condition.text
     );
@@ -231,9 +231,9 @@ fn first_time(sql: &mut Sql, filter: &Filter) -> Result<Option<TimeMs>> {
 /// All rows of `models`, by their ids.
 pub(crate) fn named_models(sql: &mut Sql) -> Result<BTreeMap<u64, NamedModel>> {
     let read = |row: &SqlRow| {
-        let names: [String; 2] = [row.get(2)?, row.get(3)?];
+        let names: [String; 2] = [row.get("listing")?, row.get("name")?];
         let name = names.into_iter().find(|name| !name.is_empty());
-        Ok((row.get(0)?, NamedModel { name, root: row.get(1)? }))
+        Ok((row.get("id")?, NamedModel { name, root: row.get("root")? }))
     };
     sql.query("SELECT id, root, listing, name FROM models", &[])?.iter().map(read).collect()
 }
@@ -246,7 +246,7 @@ fn ranked_decisions(sql: &mut Sql) -> Result<Vec<RankedDecision>> {
     let mut hash = i64::MIN;
     for _ in 0..DECISIONS_MAX {
         let Some(row) = sql.query_one(next_hash, &[hash.into()])? else { break };
-        hash = row.get(0)?;
+        hash = row.get("decision_hash")?;
         decisions.extend(ranked_decision(sql, hash)?);
     }
     decisions.sort();
@@ -268,5 +268,5 @@ fn newest_with_decision(sql: &mut Sql, hash: i64) -> Result<Option<RecordRow>> {
     let text =
         "SELECT id FROM records WHERE decision_hash = ? ORDER BY time_ms DESC, id DESC LIMIT 1";
     let Some(row) = sql.query_one(text, &[hash.into()])? else { return Ok(None) };
-    Ok(search::by_rows(sql, &[row.get(0)?])?.pop())
+    Ok(search::by_rows(sql, &[row.get("id")?])?.pop())
 }

@@ -28,8 +28,8 @@ impl Database {
                         AND account IN (SELECT id FROM accounts WHERE chain = ?)";
         let mut answered = 0;
         for row in self.read(|sql| sql.query(text, &[client.genesis().chain_id.into()]))? {
-            let job = row.get(0)?;
-            let root = row.get(1)?;
+            let job = row.get("job")?;
+            let root = row.get("model_root")?;
             if model.is_none_or(|model| model == root) && client.can_recompute(&job, &root) {
                 answered += usize::from(self.answer_job(client, job)?);
             }
@@ -45,8 +45,8 @@ impl Database {
         let Some(row) = self.read(|sql| sql.query_one(text, &[job.into()]))? else {
             return Ok(false);
         };
-        let proof = parse_job_part(job, &row.get::<Vec<u8>>(0)?)?;
-        let input: Vec<u8> = row.get(1)?;
+        let proof = parse_job_part(job, &row.get::<Vec<u8>>("job_part")?)?;
+        let input: Vec<u8> = row.get("value")?;
         let output = match client.recompute(proof.statement(), &input) {
             Ok(Some(output)) => output,
             Ok(None) => return Ok(false),
@@ -79,7 +79,7 @@ impl Database {
         let text = "SELECT job FROM jobs WHERE spare_input IS NOT NULL";
         let mut jobs = Vec::new();
         for row in self.read(|sql| sql.query(text, &[]))? {
-            let job = row.get(0)?;
+            let job = row.get("job")?;
             if filter.job.is_none_or(|only| only == job)
                 && self.count(&Filter { job: Some(job), ..filter.clone() })? > 0
             {
@@ -106,7 +106,9 @@ impl Database {
         let Some(row) = self.read(|sql| sql.query_one(text, &[job.into()]))? else {
             return Ok(None);
         };
-        let ids = Vec::from_iter((0..row.get::<u32>(0)?).map(|index| RecordId { job, index }));
+        let ids = Vec::from_iter(
+            (0..row.get::<u32>("record_count")?).map(|index| RecordId { job, index }),
+        );
         let halves = Vec::from_iter(self.proofs(&ids)?.into_iter().map(|(_, it)| it.into_halves()));
         let Some(responses) = halves.iter().map(response_record).collect::<Option<Vec<_>>>() else {
             return Ok(None);
@@ -127,7 +129,7 @@ fn response_record(halves: &Halves) -> Option<ResponseRecord<'_>> {
 pub(crate) fn close(sql: &mut Sql, job: JobId, proof: Option<&Proof>) -> Result<()> {
     let text = "SELECT id FROM jobs WHERE job = ? AND cost IS NULL";
     let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(()) };
-    let row: u64 = row.get(0)?;
+    let row: u64 = row.get("id")?;
     if let Some(proof) = proof {
         let input = OpenInput::load(sql, row)?.and_then(OpenInput::into_file);
         writer::store(sql, &NewRecords::new(proof))?;
@@ -155,13 +157,16 @@ pub(crate) fn close(sql: &mut Sql, job: JobId, proof: Option<&Proof>) -> Result<
 pub(crate) fn forget_input(sql: &mut Sql, job: JobId) -> Result<()> {
     let text = "SELECT id FROM jobs WHERE job = ? AND spare_input IS NOT NULL";
     let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(()) };
-    forget_inputs(sql, &[row.get(0)?])
+    forget_inputs(sql, &[row.get("id")?])
 }
 
 pub(crate) fn forget_inputs(sql: &mut Sql, job_rows: &[u64]) -> Result<()> {
     let text = "SELECT spare_input FROM jobs WHERE spare_input IS NOT NULL AND id IN (?*)";
     let rows = sql.query_in(text, job_rows.to_vec())?;
-    private::wipe(sql, rows.iter().map(|row| row.get(0)).collect::<Result<Vec<u64>>>()?)?;
+    private::wipe(
+        sql,
+        rows.iter().map(|row| row.get("spare_input")).collect::<Result<Vec<u64>>>()?,
+    )?;
     let text = "UPDATE jobs SET spare_input = NULL WHERE spare_input IS NOT NULL AND id IN (?*)";
     sql.query_in(text, job_rows.to_vec()).map(drop)
 }

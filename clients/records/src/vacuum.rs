@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::sql::{Sql, SqlValue};
+use crate::sql::{Sql, SqlRow, SqlValue};
 use crate::{Database, Result, schema, statistics, unavailable};
 
 /// How long transactions that could still see an erased row get to end. Ours take milliseconds.
@@ -139,5 +139,5 @@ fn rewrite_table(sql: &mut Sql, table: &str) -> Result<bool> {
 }
 
 fn texts(sql: &mut Sql, query: &str, values: &[SqlValue]) -> Result<Vec<String>> {
-    sql.query(query, values)?.iter().map(|row| row.get(0)).collect()
+    sql.query(query, values)?.iter().map(SqlRow::first).collect()
 }

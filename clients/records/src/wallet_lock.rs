@@ -78,9 +78,9 @@ impl Drop for WalletLock<'_> {
             drop(thread.join());
         }
         let mut sql = self.sql();
-        // A session that may still hold the lock must not be used again. Ending it releases the lock.
-        if !sql.is_sqlite() && sql.script("SELECT pg_advisory_unlock_all()").is_err() {
-            sql.abandon();
+        // If this fails, the session ends, which releases the lock too.
+        if !sql.is_sqlite() {
+            drop(sql.script("SELECT pg_advisory_unlock_all()"));
         }
     }
 }

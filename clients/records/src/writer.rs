@@ -98,20 +98,20 @@ impl JobRow {
                     FROM jobs WHERE job = ?";
         let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(None) };
         Ok(Some(Self {
-            id: row.get(0)?,
+            id: row.get("id")?,
             job,
-            account: row.get(1)?,
-            nonce: row.get(2)?,
-            fee: row.get(3)?,
-            model_root: row.get(4)?,
-            opened: row.get(5)?,
-            is_stored: row.get(6)?,
-            input: row.get(7)?,
-            first_input: row.get(8)?,
-            erased: row.get::<Option<_>>(9)?.unwrap_or_default(),
-            first_record: row.get(10)?,
-            expires: row.get(11)?,
-            is_due: row.get::<Option<TimeMs>>(12)?.is_some(),
+            account: row.get("account")?,
+            nonce: row.get("nonce")?,
+            fee: row.get("fee")?,
+            model_root: row.get("model_root")?,
+            opened: row.get("opened_ms")?,
+            is_stored: row.get("is_stored")?,
+            input: row.get("input")?,
+            first_input: row.get("first_input")?,
+            erased: row.get::<Option<_>>("erased")?.unwrap_or_default(),
+            first_record: row.get("first_record")?,
+            expires: row.get("expires_ms")?,
+            is_due: row.get::<Option<TimeMs>>("due_ms")?.is_some(),
         }))
     }
 
@@ -121,12 +121,12 @@ impl JobRow {
         let wallet: [SqlValue; 2] = [statement.chain.into(), statement.client.into()];
         let text = "SELECT id FROM accounts WHERE chain = ? AND address = ?";
         let account: u64 = if let Some(row) = sql.query_one(text, &wallet)? {
-            row.get(0)?
+            row.get("id")?
         } else {
             let id = sql.next_id("accounts")?;
             let [chain, address] = wallet;
             let row = [id.into(), chain, address, 0_u32.into()];
-            sql.insert("accounts (id, chain, address, revision)", vec![row])?;
+            sql.insert("accounts (id, chain, address, revision)", &[row])?;
             id
         };
         // Its id stands for the call, and so must be one that no call has.
@@ -290,7 +290,7 @@ impl JobRow {
             sql.insert(
                 "records (id, job, time_ms, model, state, call, position, reference_hash, decision_hash,
                           is_error, body, body_bytes)",
-                values,
+                &values,
             )?;
         }
         Ok(())
@@ -325,8 +325,8 @@ impl NewRow<'_> {
 pub(crate) fn positions_in_calls(sql: &mut Sql, job_row: u64) -> Result<Vec<(u64, u64)>> {
     let text = "SELECT first_input, positions FROM jobs WHERE id = ? AND positions IS NOT NULL";
     let Some(row) = sql.query_one(text, &[job_row.into()])? else { return Ok(Vec::new()) };
-    let order: u64 = row.get(0)?;
-    let positions: Vec<u8> = row.get(1)?;
+    let order: u64 = row.get("first_input")?;
+    let positions: Vec<u8> = row.get("positions")?;
     let positions = positions.as_chunks().0.iter().copied().map(u64::from_be_bytes);
     let mut in_calls: Vec<_> = positions.map(|position| (order, position)).collect();
     for claim in calls::claims_of_jobs(sql, [job_row])? {
@@ -341,9 +341,9 @@ pub(crate) fn positions_in_calls(sql: &mut Sql, job_row: u64) -> Result<Vec<(u64
 
 /// The first id that no job has reserved. The newest job may lack its last records.
 fn next_record(sql: &mut Sql) -> Result<u64> {
-    let text = "SELECT first_record + record_count FROM jobs
+    let text = "SELECT first_record + record_count AS next FROM jobs
                 WHERE id = (SELECT job FROM records ORDER BY id DESC LIMIT 1)";
-    sql.query_one(text, &[])?.map_or(Ok(1), |row| row.get(0))
+    sql.query_one(text, &[])?.map_or(Ok(1), |row| row.get("next"))
 }
 
 /// The id in `models` of a root with the names that the proof has for it.
@@ -355,10 +355,10 @@ fn model_row(sql: &mut Sql, root: Digest, proof: Option<&Proof>) -> Result<u64> 
         [root.into(), name.unwrap_or_default().into(), listing.unwrap_or_default().into()];
     let text = "SELECT id FROM models WHERE root = ? AND name = ? AND listing = ?";
     if let Some(row) = sql.query_one(text, &values)? {
-        return row.get(0);
+        return row.get("id");
     }
     let id = sql.next_id("models")?;
     let [root, name, listing] = values;
-    sql.insert("models (id, root, name, listing)", vec![[id.into(), root, name, listing]])?;
+    sql.insert("models (id, root, name, listing)", &[[id.into(), root, name, listing]])?;
     Ok(id)
 }

@@ -3,12 +3,11 @@
 //!
 //! Each kind of work has its own pool, so that slow nodes do not keep anybody from reading records.
 
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
+use crossbeam_channel::Sender;
 use palisade_api::{ErrorCode, Problem};
-use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use crate::shared::error::{HttpRefusal, Result};
@@ -66,22 +65,18 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<
 type BlockingWork = Box<dyn FnOnce() + Send>;
 
 /// Threads that take work in the order of its arrival. The number of open requests bounds its queue.
-pub(crate) struct ThreadPool(Arc<WorkQueue>);
-
-#[derive(Default)]
-struct WorkQueue {
-    waiting: Mutex<VecDeque<BlockingWork>>,
-    has_work: Condvar,
-}
+pub(crate) struct ThreadPool(Sender<BlockingWork>);
 
 impl ThreadPool {
     pub(crate) fn new(name: &str, threads: usize) -> Result<Self, Problem> {
-        let queue = Arc::new(WorkQueue::default());
+        let (sender, queue) = crossbeam_channel::unbounded::<BlockingWork>();
         for _ in 0..threads {
             let queue = queue.clone();
-            spawn(name, move || queue.serve())?;
+            // A panic is logged, and its caller sees that no result has come.
+            let run = |work| drop(catch_unwind(AssertUnwindSafe(work)));
+            spawn(name, move || queue.into_iter().for_each(run))?;
         }
-        Ok(Self(queue))
+        Ok(Self(sender))
     }
 
     pub(crate) async fn run<T: Send + 'static>(
@@ -89,36 +84,15 @@ impl ThreadPool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
         let (sender, result) = oneshot::channel();
-        self.0.waiting.lock().push_back(Box::new(move || drop(sender.send(work()))));
-        self.0.has_work.notify_one();
+        drop(self.0.send(Box::new(move || drop(sender.send(work())))));
         result.await.map_err(|_| HttpRefusal::panicked())
-    }
-}
-
-impl WorkQueue {
-    fn serve(&self) {
-        loop {
-            let work = self.next();
-            // The panic is logged, and its caller sees that no result has come.
-            drop(catch_unwind(AssertUnwindSafe(work)));
-        }
-    }
-
-    fn next(&self) -> BlockingWork {
-        let mut waiting = self.waiting.lock();
-        loop {
-            if let Some(work) = waiting.pop_front() {
-                return work;
-            }
-            self.has_work.wait(&mut waiting);
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
-    use std::sync::RwLock;
+    use std::sync::{Arc, RwLock};
 
     use futures::future::join_all;
 

@@ -1,7 +1,6 @@
 //! [`TableScan`]: reads what a table shows of each record, and nothing else.
 //!
-//! Most of a table's time goes into the driver, which pays for each column of each row. So this has its
-//! own narrow query, and builds neither a [`DecisionRecord`](crate::DecisionRecord) nor a proof.
+//! It has its own narrow query, and builds neither a [`DecisionRecord`](crate::DecisionRecord) nor a proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -26,8 +25,8 @@ const PAGE_INPUT_CELLS_MAX: usize = 1 << 16;
 
 /// Outer joins keep the planner to this order, and make a missing row an error instead of a gap.
 const SELECT_ROWS: &str = "
-    SELECT jobs.job, records.id - jobs.first_record, records.time_ms, records.model, records.state,
-        private.reference, private.value
+    SELECT jobs.job, records.id - jobs.first_record AS request, records.time_ms, records.model,
+        records.state, private.reference, private.value
     FROM records
     LEFT JOIN jobs ON jobs.id = records.job
     LEFT JOIN private ON private.id = records.body";
@@ -91,14 +90,14 @@ impl TableScan {
         let mut limit = self.rows_max as u64;
         loop {
             let text = format!(
-                "SELECT COUNT(*), CAST(COALESCE(SUM(body_bytes), 0) AS BIGINT)
+                "SELECT COUNT(*) AS count, CAST(COALESCE(SUM(body_bytes), 0) AS BIGINT) AS bytes
                  FROM (SELECT records.body_bytes FROM records WHERE {} {}) AS page",
                 page.text,
                 search::limit_clause(sql, &self.filter, limit)
             );
             let size = sql.query_one(&text, &page.values)?.ok_or_else(missing_row)?;
-            let count: u64 = size.get(0)?;
-            let bytes: u64 = size.get(1)?;
+            let count: u64 = size.get("count")?;
+            let bytes: u64 = size.get("bytes")?;
             if count <= 1 || bytes <= PAGE_BYTES_MAX {
                 let limit = search::limit_clause(sql, &self.filter, count);
                 return sql
@@ -119,21 +118,21 @@ fn model_names(sql: &mut Sql) -> Result<BTreeMap<u64, Arc<str>>> {
 
 impl TableRow {
     fn read(row: &SqlRow, models: &BTreeMap<u64, Arc<str>>) -> Result<Self> {
-        let id = RecordId { job: row.get(0)?, index: row.get(1)? };
-        let model_row = row.get(3)?;
-        let state = RecordState::from_code(row.get(4)?)?;
-        let halves = match (state.is_stored(), row.get::<Option<Vec<u8>>>(6)?) {
+        let id = RecordId { job: row.get("job")?, index: row.get("request")? };
+        let model_row = row.get("model")?;
+        let state = RecordState::from_code(row.get("state")?)?;
+        let halves = match (state.is_stored(), row.get::<Option<Vec<u8>>>("value")?) {
             (true, Some(value)) => body::decode(id, &value)?,
             (false, None) => Halves::default(),
             _ => return Err(damaged(format!("the content of {id} does not fit its state"))),
         };
         Ok(Self {
             id,
-            time: row.get(2)?,
+            time: row.get("time_ms")?,
             model_row,
             model: models.get(&model_row).ok_or_else(|| damaged("a model is missing"))?.clone(),
             state,
-            reference: shown_reference(row, 5)?,
+            reference: shown_reference(row, "reference")?,
             halves,
         })
     }

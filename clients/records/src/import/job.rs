@@ -159,7 +159,7 @@ impl JobRow {
     pub(super) fn load(sql: &mut Sql, job: JobId) -> Result<Option<Self>> {
         let text = "SELECT first_record, expires_ms FROM jobs WHERE job = ?";
         let Some(row) = sql.query_one(text, &[job.into()])? else { return Ok(None) };
-        Ok(Some(Self { first_record: row.get(0)?, expires: row.get(1)? }))
+        Ok(Some(Self { first_record: row.get("first_record")?, expires: row.get("expires_ms")? }))
     }
 
     /// The states of those of these requests that have a record.
@@ -172,8 +172,8 @@ impl JobRow {
         let Some(first) = self.first_record else { return Ok(states) };
         let ids = indices.iter().map(|index| first + u64::from(*index));
         for row in sql.query_in("SELECT id, state FROM records WHERE id IN (?*)", ids)? {
-            let index = u32::try_from(row.get::<u64>(0)? - first).map_err(damaged)?;
-            states.insert(index, RecordState::from_code(row.get(1)?)?);
+            let index = u32::try_from(row.get::<u64>("id")? - first).map_err(damaged)?;
+            states.insert(index, RecordState::from_code(row.get("state")?)?);
         }
         Ok(states)
     }
@@ -192,7 +192,7 @@ impl FirstPayments {
         else {
             return Ok(());
         };
-        let account: u64 = row.get(0)?;
+        let account: u64 = row.get("id")?;
         let first = match self.0.entry(account) {
             Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(entry) => *entry.insert(first_payment(sql, account)?),
@@ -201,7 +201,7 @@ impl FirstPayments {
             return Ok(());
         }
         // A payment since the restore has counted the nonce as skipped. Otherwise it is still ahead.
-        let text = match row.get::<u64>(1)? {
+        let text = match row.get::<u64>("skipped_nonces")? {
             0 => "UPDATE accounts SET next_nonce = next_nonce + 1 WHERE id = ?",
             _ => "UPDATE accounts SET skipped_nonces = skipped_nonces - 1 WHERE id = ?",
         };
@@ -211,8 +211,8 @@ impl FirstPayments {
 
 /// The time of the block that decided it, or of its signature if it has no record.
 fn first_payment(sql: &mut Sql, account: u64) -> Result<Option<TimeMs>> {
-    let text = "SELECT COALESCE(records.time_ms, opened_ms) FROM jobs
+    let text = "SELECT COALESCE(records.time_ms, opened_ms) AS time_ms FROM jobs
                 LEFT JOIN records ON records.id = jobs.first_record AND records.job = jobs.id
                 WHERE account = ? AND nonce IS NOT NULL ORDER BY jobs.id LIMIT 1";
-    sql.query_one(text, &[account.into()])?.map(|row| row.get(0)).transpose()
+    sql.query_one(text, &[account.into()])?.map(|row| row.get("time_ms")).transpose()
 }

@@ -17,18 +17,20 @@ const BATCH_RECORDS: (i64, i64) = (16, 16_384);
 const BATCH_BYTES: usize = 16 << 20;
 
 const SELECT_SIZES: &str = "
-    SELECT old_records.id, COALESCE(length(value), 0) + length(bare)
+    SELECT old_records.id, COALESCE(length(value), 0) + length(bare) AS bytes
     FROM old_records LEFT JOIN old_private ON old_private.id = body
     WHERE old_records.id > ? ORDER BY old_records.id LIMIT ?";
 /// In SQLite, a damaged value can have any type. The casts keep it from failing the whole batch.
 const SELECT_RECORDS: &str = "
-    SELECT old_records.id, CAST(job AS INTEGER), CAST(state AS INTEGER), CAST(body AS INTEGER),
-        CAST(reference AS BLOB), CAST(decision AS BLOB),
-        CAST(CASE WHEN body IS NULL THEN bare ELSE value END AS BLOB)
+    SELECT old_records.id, CAST(job AS INTEGER) AS job, CAST(state AS INTEGER) AS state,
+        CAST(body AS INTEGER) AS body, CAST(reference AS BLOB) AS reference,
+        CAST(decision AS BLOB) AS decision,
+        CAST(CASE WHEN body IS NULL THEN bare ELSE value END AS BLOB) AS part
     FROM old_records LEFT JOIN old_private ON old_private.id = body
     WHERE old_records.id > ? AND old_records.id <= ? ORDER BY old_records.id";
 const SELECT_JOBS: &str = "
-    SELECT id, CAST(job AS BLOB), CAST(first_record AS INTEGER), CAST(job_part AS BLOB)
+    SELECT id, CAST(job AS BLOB) AS job, CAST(first_record AS INTEGER) AS first_record,
+        CAST(job_part AS BLOB) AS job_part
     FROM old_jobs WHERE id IN (?*)";
 /// Takes the id, the hash of the case and the size of each record. A damaged body may have lost its reference.
 const INSERT_RECORDS: &str = "
@@ -80,7 +82,7 @@ pub(super) fn move_batch(
     let job_rows = BTreeSet::from_iter(records.iter().map(|record| record.job_row));
     let mut jobs = BTreeMap::new();
     for row in sql.query_in(&schema::in_dialect(sql, SELECT_JOBS), job_rows)? {
-        jobs.insert(row.get::<i64>(0)?, OldJob::read(&row)?);
+        jobs.insert(row.get::<i64>("id")?, OldJob::read(&row)?);
     }
 
     let mut batch = Batch::default();
@@ -108,8 +110,8 @@ fn batch_end(sql: &mut Sql, after: i64) -> Result<Option<i64>> {
     let mut last = None;
     let mut bytes = 0;
     for row in sql.query(SELECT_SIZES, &[after.into(), limit.into()])? {
-        last = Some(row.get(0)?);
-        bytes += row.get::<usize>(1)?;
+        last = Some(row.get("id")?);
+        bytes += row.get::<usize>("bytes")?;
         if bytes >= BATCH_BYTES {
             break;
         }
@@ -119,8 +121,9 @@ fn batch_end(sql: &mut Sql, after: i64) -> Result<Option<i64>> {
 
 /// The beginning of a record's proof with neither half, which has its leaf too.
 fn bare_part(sql: &mut Sql, row: i64) -> Result<Vec<u8>> {
-    let text = schema::in_dialect(sql, "SELECT CAST(bare AS BLOB) FROM old_records WHERE id = ?");
-    sql.query_one(&text, &[row.into()])?.map_or(Ok(Vec::new()), |row| row.get(0))
+    let text =
+        schema::in_dialect(sql, "SELECT CAST(bare AS BLOB) AS bare FROM old_records WHERE id = ?");
+    sql.query_one(&text, &[row.into()])?.map_or(Ok(Vec::new()), |row| row.get("bare"))
 }
 
 /// Adds to the leaves that earlier batches have stored.
@@ -128,25 +131,25 @@ fn store_leaves(sql: &mut Sql, mut jobs: BTreeMap<i64, OldJob>) -> Result<()> {
     jobs.retain(|_, job| job.leaves.request_count().is_some());
     let text = "DELETE FROM leaves WHERE job IN (?*) RETURNING job, hashes";
     for row in sql.query_in(text, jobs.keys().copied())? {
-        let earlier = JobLeaves::from_bytes(&row.get::<Vec<u8>>(1)?);
-        if let Some((job, earlier)) = jobs.get_mut(&row.get::<i64>(0)?).zip(earlier) {
+        let earlier = JobLeaves::from_bytes(&row.get::<Vec<u8>>("hashes")?);
+        if let Some((job, earlier)) = jobs.get_mut(&row.get::<i64>("job")?).zip(earlier) {
             job.leaves.extend(&earlier);
         }
     }
     let rows = jobs.into_iter().map(|(row, job)| [row.into(), job.leaves.to_bytes().into()]);
-    sql.insert("leaves (job, hashes)", rows.collect())
+    sql.insert("leaves (job, hashes)", &Vec::from_iter(rows))
 }
 
 impl OldRecord {
     fn read(row: &SqlRow) -> Result<Self> {
         Ok(Self {
-            row: row.get(0)?,
-            job_row: row.get(1)?,
-            is_kept: row.get::<i64>(2)? == i64::from(RecordState::Kept.code()),
-            body: row.get(3)?,
-            reference: row.get(4)?,
-            decision: row.get(5)?,
-            part: row.get::<Option<_>>(6)?.unwrap_or_default(),
+            row: row.get("id")?,
+            job_row: row.get("job")?,
+            is_kept: row.get::<i64>("state")? == i64::from(RecordState::Kept.code()),
+            body: row.get("body")?,
+            reference: row.get("reference")?,
+            decision: row.get("decision")?,
+            part: row.get::<Option<_>>("part")?.unwrap_or_default(),
         })
     }
 
@@ -159,9 +162,9 @@ impl OldRecord {
 impl OldJob {
     fn read(row: &SqlRow) -> Result<Self> {
         Ok(Self {
-            id: row.get(1).ok(),
-            first_record: row.get(2)?,
-            part: row.get::<Option<_>>(3)?.unwrap_or_default(),
+            id: row.get("job").ok(),
+            first_record: row.get("first_record")?,
+            part: row.get::<Option<_>>("job_part")?.unwrap_or_default(),
             leaves: JobLeaves::default(),
         })
     }
@@ -206,8 +209,8 @@ impl Batch {
     }
 
     fn write(self, sql: &mut Sql) -> Result<()> {
-        sql.insert("private (id, reference, decision, value)", self.private)?;
-        sql.execute_rows(INSERT_RECORDS, self.records, 3)?;
+        sql.insert("private (id, reference, decision, value)", &self.private)?;
+        sql.execute_rows(INSERT_RECORDS, &self.records, 3)?;
         self.proven.into_iter().try_for_each(|(chain, time)| chain_time::advance(sql, chain, time))
     }
 }

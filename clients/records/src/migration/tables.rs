@@ -132,9 +132,11 @@ impl LargeTable {
     pub(super) fn move_batch(&self, sql: &mut Sql, after: i64) -> Result<Option<i64>> {
         let name = self.name;
         let end = format!(
-            "SELECT MAX(id) FROM (SELECT id FROM old_{name} WHERE id > ? ORDER BY id LIMIT {BATCH_ROWS}) AS batch"
+            "SELECT MAX(id) AS last_id
+             FROM (SELECT id FROM old_{name} WHERE id > ? ORDER BY id LIMIT {BATCH_ROWS}) AS batch"
         );
-        let last = sql.query_one(&end, &[after.into()])?.map(|row| row.get::<Option<i64>>(0));
+        let last =
+            sql.query_one(&end, &[after.into()])?.map(|row| row.get::<Option<i64>>("last_id"));
         let Some(last) = last.transpose()?.flatten() else { return Ok(None) };
         for statement in self.statements {
             let text =

@@ -2,12 +2,16 @@
 
 use palisade_api::{ErrorCode, Problem};
 
-use crate::unavailable;
+use crate::{damaged, unavailable};
 
 /// See <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
 const READ_ONLY_TRANSACTION: &str = "25006";
 const UNKNOWN_PREPARED_STATEMENT: &str = "26000";
+const UNDEFINED_TABLE: &str = "42P01";
 const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
+const DISK_FULL: &str = "53100";
+const DATA_CORRUPTED: &str = "XX001";
+const INDEX_CORRUPTED: &str = "XX002";
 
 const NEW_CERTIFICATE: &str = "Give the server a certificate with its name as subjectAltName and with \
     CA:FALSE, as docs/operations/gateway.md#postgresql shows, then try palisade database status.";
@@ -58,8 +62,26 @@ pub(super) fn is_certificate(error: &sqlx::Error) -> bool {
         && error.to_string().contains("invalid peer certificate")
 }
 
+/// Says whether an error means damage, a full disk, or that the database may work again later.
+pub(crate) fn failure(error: &sqlx::Error) -> Problem {
+    explain(error).unwrap_or_else(|| match error {
+        sqlx::Error::Database(error) => {
+            let cause = match error.code().as_deref() {
+                Some(DISK_FULL) => ErrorCode::RecordsFull,
+                Some(DATA_CORRUPTED | INDEX_CORRUPTED | UNDEFINED_TABLE) => {
+                    ErrorCode::RecordsDamaged
+                }
+                _ => ErrorCode::RecordsUnavailable,
+            };
+            Problem::new(cause, error.message())
+        }
+        sqlx::Error::ColumnDecode { .. } => damaged(error),
+        _ => unavailable(error),
+    })
+}
+
 /// `None` if the error says all that is known.
-pub(crate) fn explain(error: &sqlx::Error) -> Option<Problem> {
+fn explain(error: &sqlx::Error) -> Option<Problem> {
     if is_certificate(error) {
         let text = error.to_string();
         let (_, cause, remedy) =

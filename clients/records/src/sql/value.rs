@@ -1,5 +1,7 @@
 //! The three types of values that both databases store alike, and their conversions.
 
+use std::sync::Arc;
+
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use palisade_protocol::units::{Amount, TimeMs};
 
@@ -14,7 +16,11 @@ pub(crate) enum SqlValue {
 }
 
 /// A row of a result.
-pub(crate) struct SqlRow(pub(super) Vec<SqlValue>);
+pub(crate) struct SqlRow {
+    /// All rows of a result share them.
+    names: Arc<[Box<str>]>,
+    values: Vec<SqlValue>,
+}
 
 /// A type that a column can be read as.
 pub(crate) trait FromValue: Sized {
@@ -22,13 +28,24 @@ pub(crate) trait FromValue: Sized {
 }
 
 impl SqlRow {
-    /// Reads a column, counted from 0.
+    pub(super) const fn new(names: Arc<[Box<str>]>, values: Vec<SqlValue>) -> Self {
+        Self { names, values }
+    }
+
+    /// Reads a column by its name, which has no table before it. An expression needs `AS`.
     ///
     /// # Errors
     /// `records.damaged` if its value is not of this type.
-    pub(crate) fn get<T: FromValue>(&self, column: usize) -> Result<T> {
-        let value = self.0.get(column).and_then(T::from_value);
-        value.ok_or_else(|| damaged("a row lacks a value, or has one of the wrong type"))
+    pub(crate) fn get<T: FromValue>(&self, name: &str) -> Result<T> {
+        let mut found = self.names.iter().zip(&self.values).filter(|(own, _)| &***own == name);
+        let value = found.next().and_then(|(_, value)| T::from_value(value));
+        debug_assert!(found.next().is_none(), "two columns have the name {name}");
+        value.ok_or_else(|| damaged(format!("a row lacks its {name}, or has it in the wrong type")))
+    }
+
+    /// As [`Self::get`], for a query that gives one value.
+    pub(crate) fn first<T: FromValue>(&self) -> Result<T> {
+        self.get(self.names.first().map_or("", |name| name))
     }
 }
 

@@ -7,7 +7,7 @@ use palisade_proof::Proof;
 use super::{JobRow, NewRecords, NewRow, Shared, Written, model_row};
 use crate::new_records::Content;
 use crate::proofs::{leaves_of, statement_of};
-use crate::search::by_first_column;
+use crate::search::by_row_id;
 use crate::sql::Sql;
 use crate::{RecordState, Result, contents, damaged, private};
 
@@ -36,7 +36,7 @@ impl JobRow {
         let text =
             "SELECT id, state, body_bytes, body, call, position FROM records WHERE id IN (?*)";
         let known = sql.query_in(text, new.contents.keys().copied().map(row_of))?;
-        let known = by_first_column(known)?;
+        let known = by_row_id(known)?;
 
         let mut rows = Vec::new();
         let mut replaced = Vec::new();
@@ -47,8 +47,8 @@ impl JobRow {
                 written.added.push(id);
                 continue;
             };
-            let state = RecordState::from_code(known.get(1)?)?;
-            let bytes: usize = known.get(2)?;
+            let state = RecordState::from_code(known.get("state")?)?;
+            let bytes: usize = known.get("body_bytes")?;
             let adds_nothing =
                 |it: &Content| it.has_request && it.has_response && it.bytes == bytes;
             let Some(given) = given.as_ref().filter(|given| !adds_nothing(given)) else { continue };
@@ -63,8 +63,8 @@ impl JobRow {
             if state == RecordState::Kept && content.as_ref().is_none_or(|it| it.bytes == bytes) {
                 continue;
             }
-            replaced.extend(known.get::<Option<u64>>(3)?);
-            let in_call = (known.get(4)?, known.get(5)?);
+            replaced.extend(known.get::<Option<u64>>("body")?);
+            let in_call = (known.get("call")?, known.get("position")?);
             let content = content.map(Cow::Owned);
             rows.push(NewRow { index, in_call, state: RecordState::Kept, content });
             written.completed.push(id);

@@ -6,8 +6,7 @@ use std::path::Path;
 use palisade_api::ErrorCode;
 use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Location, Result, RowCounts};
-use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
+use rusqlite::{Connection, Row};
 
 use crate::harness::{Backend, code, officer};
 use crate::installation::Installation;
@@ -31,23 +30,18 @@ fn copy(source: &Database, target: &Backend) -> Result<RowCounts> {
 
 /// The rows of each table that SQLite itself lists.
 fn contents(file: &Path) -> BTreeMap<String, Vec<String>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let mut connection = SqliteConnectOptions::new().filename(file).connect().await.unwrap();
-        let tables = "SELECT tables.name, group_concat('quote(' || columns.name || ')', ' || ')
-                      FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns
-                      WHERE tables.type = 'table' GROUP BY tables.name";
-        let tables: Vec<(String, String)> =
-            sqlx::query_as(tables).fetch_all(&mut connection).await.unwrap();
-        let mut contents = BTreeMap::new();
-        for (table, row) in tables {
-            let query = AssertSqlSafe(format!("SELECT {row} FROM {table} ORDER BY 1"));
-            contents
-                .insert(table, sqlx::query_scalar(query).fetch_all(&mut connection).await.unwrap());
-        }
-        connection.close().await.unwrap();
-        contents
-    })
+    let connection = Connection::open(file).unwrap();
+    let texts = |query: &str| -> Vec<String> {
+        let mut query = connection.prepare(query).unwrap();
+        query.query_map([], |row: &Row<'_>| row.get(0)).unwrap().map(|text| text.unwrap()).collect()
+    };
+    let rows = |table: String| {
+        let columns =
+            texts(&format!("SELECT 'quote(' || name || ')' FROM pragma_table_info('{table}')"));
+        let rows = texts(&format!("SELECT {} FROM {table} ORDER BY 1", columns.join(" || ")));
+        (table, rows)
+    };
+    texts("SELECT name FROM sqlite_schema WHERE type = 'table'").into_iter().map(rows).collect()
 }
 
 fn every_table_goes_there_and_back(target: &mut Backend) {

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use palisade_api::ErrorCode;
 use palisade_records::access_log::{AccessAction, AccessEntry, Principal};
 use palisade_records::{Database, DecisionRecord, Filter, Location, RecordId, Result};
-use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
+use rusqlite::{Connection, OpenFlags};
 use tempfile::TempDir;
 
 use crate::server::Postgres;
@@ -79,13 +78,13 @@ impl Backend {
             server.sql(statements);
             return;
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async {
-            let options = SqliteConnectOptions::new().filename(self.file()).foreign_keys(false);
-            let mut connection = options.connect().await.unwrap();
-            sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut connection).await.unwrap();
-            connection.close().await.unwrap();
-        });
+        let connection = self.connect_to_file();
+        connection.execute_batch(&format!("PRAGMA foreign_keys = OFF; {statements}")).unwrap();
+    }
+
+    /// A connection to SQLite's file, which must exist.
+    pub(crate) fn connect_to_file(&self) -> Connection {
+        Connection::open_with_flags(self.file(), OpenFlags::SQLITE_OPEN_READ_WRITE).unwrap()
     }
 
     /// Opens a copy, made as by `cp -r` or by `pg_dump`.

@@ -11,8 +11,6 @@ use palisade_records::{Call, CallPart, Database, Filter, NewCases, Persistence};
 use palisade_sdk::JobOrder;
 use palisade_sdk_fixtures::example::genesis;
 use serde_json::{Map, Value, json};
-use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 
 use crate::erasure::{GONE, STAYS};
 use crate::harness::{Backend, case, officer};
@@ -74,16 +72,7 @@ fn query(backend: &Backend, text: &str) -> Value {
     let json = match backend {
         Backend::Postgres(server) => server.sql(text),
         Backend::Sqlite(_) => {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async {
-                let options = SqliteConnectOptions::new().filename(backend.file());
-                let mut connection = options.connect().await.unwrap();
-                let query = sqlx::query_scalar::<_, String>(AssertSqlSafe(text));
-                let json = query.fetch_one(&mut connection).await.unwrap();
-                connection.close().await.unwrap();
-                json
-            })
+            backend.connect_to_file().query_row(text, [], |row| row.get(0)).unwrap()
         }
     };
     serde_json::from_str(&json).unwrap()
