@@ -84,9 +84,9 @@ def a_parameter_changes(ada, bob, cyd, _):
 
 def the_guardian_pauses(ada, *others):
     pause = lambda: get(ada.host, "/v1/governance")["paused_until"]
-    # While three validators are drained, a job stays queued.
+    # While three validators are drained, a job with an expiry stays queued.
     each(others, lambda it: it.host.must("palisade node drain --force"))
-    job = ada.host.ask(f"{JOB} --no-wait")["job"]
+    job = ada.host.ask(f"{JOB} --no-wait --expiry 1000")["job"]
     ada.follow("governing", "Pause")
     assert not pause()
     ada.guardian.must("gov pause")
