@@ -115,8 +115,8 @@ class Gateway:
 
 
 @contextlib.contextmanager
-def gateway(net):
-    limits = ["--daily-limit", "10000PAL", "--key", "client-1", "--store-false", "honour"]
+def gateway(net, *options):
+    limits = ["--daily-limit", "10000PAL", "--key", "client-1", *options]
     command = [net.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *limits]
     with subprocess.Popen(command, cwd=net.folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
@@ -175,7 +175,7 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (4_096, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     with tempfile.TemporaryDirectory() as home:
         os.environ |= {"PALISADE": str(given.palisade.resolve()), "XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
-        with local_net.running(given.palisade) as net, gateway(net) as running:
+        with local_net.running(given.palisade) as net, gateway(net, "--store-false", "honour") as running:
             model = hundred_trees()
             print("| |a job for each row|shared jobs|ratio|target|\n|---|--:|--:|--:|--:|")
             for line in itertools.chain(measure_map(net, model), measure_lone_requests(running), measure_callers(running)):

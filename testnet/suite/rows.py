@@ -15,6 +15,7 @@ import logging
 import os
 import pathlib
 import pickle
+import resource
 import subprocess
 import sys
 import tempfile
@@ -40,6 +41,7 @@ WIDE_COLUMNS = 200
 WIDE_ROW_WEIGHT = 16
 CALL_ROWS = 1_000
 CALLERS = 16
+OPEN_FILES = 4_096
 COMMAND_MIB_MAX = 256
 Figures = dict[str, float]
 
@@ -56,6 +58,7 @@ TARGETS = {
     "csv": Target("rows a second from a CSV file", "rate", 3),
     "http": Target(f"rows a second in HTTP calls of {CALL_ROWS:,}", "rate", 3),
     "wide": Target(f"CPU of client and gateway for {WIDE_COLUMNS} columns, µs", "client_us", 3),
+    "callers": Target("the gateway's CPU for a row from 1,000 callers, µs", "gateway_us", 1.5),
     "import": Target(f"importing 1,000 trees on {WIDE_COLUMNS} columns, s", "seconds", 2),
 }
 
@@ -219,6 +222,18 @@ class Bench:
 
             call(bodies.pop())
             return self.timed(calls * CALL_ROWS, lambda: list(callers.map(call, bodies)))
+
+    def measure_callers(self) -> Figures:
+        import gathering
+
+        resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
+        gathering.hundred_trees()
+        bodies = gathering.rows(gathering.CALLED_ROWS)
+        with gathering.gateway(self.net) as gateway:
+            gateway.predict(gathering.rows(1), 1)
+            before = gateway.cpu_seconds()
+            figures = self.timed(len(bodies), lambda: gateway.predict(bodies, gathering.CALLERS))
+            return figures | {"gateway_us": 1e6 * (gateway.cpu_seconds() - before) / len(bodies)}
 
 
 def measure(program: str, folder: str, rows: str, file_rows: str, *names: str) -> None:
