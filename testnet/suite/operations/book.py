@@ -225,7 +225,7 @@ def assert_invites_to(inviter, host):
     wait(f"{inviter} to know {host}", lambda: f"/{host.address}/" in inviter.host.must("palisade member invite"))
 
 
-def decide(proposer, voters):
+def decide(proposer, voters, until="executed"):
     """Submits the proposal that the proposer has written, and votes it through."""
     proposer.follow("governing", "Submit it")
     number = get(proposer.host, "/v1/proposals")["proposals"][0]["id"]
@@ -234,8 +234,8 @@ def decide(proposer, voters):
     each(voters, lambda it: get(it.host, f"/v1/proposals/{number}"))
     each(voters, lambda it: it.follow("governing", "Vote", PROPOSAL=number))
     state = lambda host: get(host, f"/v1/proposals/{number}")["state"]
-    wait("the decision", lambda: all(state(it.host) not in ("voting", "scheduled") for it in voters))
-    assert state(voters[0].host) == "executed"
+    wait("the decision", lambda: all(state(it.host) not in {"voting", "scheduled"} - {until} for it in voters))
+    assert state(voters[0].host) == until
 
 
 class Operator:

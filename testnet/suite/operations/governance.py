@@ -132,7 +132,8 @@ def upgrade(ada, bob, cyd, dan):
     assert "with protocol 3" in tried and NEXT_HASH in tried
     begins = int(time.time()) + 65
     ada.follow("upgrades", "1. Propose", TIME=book.time_text(begins))
-    decide(ada, [ada, bob, dan])
+    # An upgrade by time is executed only when it begins.
+    decide(ada, [ada, bob, dan], until="scheduled")
 
     assert "upgrade.wrong_binary" in bob.host.type("palisade node upgrade palisade", code=5)
     each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
