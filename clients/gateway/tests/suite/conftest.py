@@ -1,4 +1,4 @@
-"""One testnet and one gateway for all tests. `.ci/run gateway` sets the variables that are read here."""
+"""One testnet and one gateway for all tests. `.ci/run gateway downloads` sets the variables that are read here."""
 
 import contextlib
 import os
@@ -17,6 +17,16 @@ import driver
 import local_net
 
 MINILM_COMMIT = "1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
+DOWNLOADING_FIXTURES = {"builder", "import_published", "smollm"}
+
+
+# It must come before the hook that applies `-m`.
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Marks the tests that use a download through a fixture, however indirectly."""
+    for item in items:
+        if DOWNLOADING_FIXTURES.intersection(item.fixturenames):
+            item.add_marker(pytest.mark.download)
 
 
 @pytest.fixture(scope="session")
@@ -51,8 +61,20 @@ def palisade(tmp_path_factory, listener):
 
 
 @pytest.fixture(scope="session")
-def minilm(palisade):
-    return palisade.json("model", "import", MINILM, "--revision", MINILM_COMMIT)
+def builder():
+    """The folder of the Python that has PyTorch."""
+    return pathlib.Path(os.environ["BUILDER"])
+
+
+@pytest.fixture(scope="session")
+def import_published(palisade):
+    """Imports a commit of a repository at Hugging Face."""
+    return lambda source, commit, *options: palisade.json("model", "import", source, "--revision", commit, *options)
+
+
+@pytest.fixture(scope="session")
+def minilm(import_published):
+    return import_published(MINILM, MINILM_COMMIT)
 
 
 @pytest.fixture(scope="session")

@@ -17,7 +17,7 @@ from huggingface_hub.errors import BadRequestError
 from paid import listed
 from tiny import CHAT, CLASSIFIER, EMBEDDER, RERANKER, TAGGER, import_encoder
 
-pytestmark = pytest.mark.usefixtures("tiny", "reranker")
+pytestmark = pytest.mark.usefixtures("tiny")
 TOXIC = "unitary/toxic-bert"
 PUBLISHED = {
     TOXIC: (TOXIC, "4d6c22e74ba2fdd26bc4f7238f50766b045a0d94"),
@@ -30,24 +30,18 @@ NEWS = "🙂 Zoë O'Neill-Szczepanski of  Müller & Co. met Angela Merkel in 東
 LONG = "a " * 300 + "b " * 300
 
 
-def import_published(palisade, name):
-    source, revision = PUBLISHED[name]
-    return palisade.json("model", "import", source, "--revision", revision, "--name", name)
+@pytest.fixture(scope="module")
+def reranker(import_published):
+    return import_published(*PUBLISHED["reranker"], "--name", "reranker")
 
 
 @pytest.fixture(scope="module")
-def reranker(palisade):
-    return import_published(palisade, "reranker")
+def toxic(import_published):
+    return import_published(*PUBLISHED[TOXIC], "--name", TOXIC)
 
 
 @pytest.fixture(scope="module")
-def toxic(palisade):
-    return import_published(palisade, TOXIC)
-
-
-@pytest.fixture(scope="module")
-def reference(palisade):
-    builder = pathlib.Path(os.environ["BUILDER"])
+def reference(palisade, builder):
     command = [builder / "bin/python", pathlib.Path(__file__).with_name("pipelines.py")]
     env = os.environ | {"LD_LIBRARY_PATH": str(builder / "lib")}
 
@@ -161,7 +155,9 @@ def test_nan_is_not_an_answer(palisade, gateway, head, labels, path, body):
     assert gateway.proven(response.headers["x-request-id"])[1]["code"] == "bad_output"
 
 
-def test_refusals_say_what_to_do_and_cost_nothing(gateway):
+def test_refusals_say_what_to_do_and_cost_nothing(palisade, gateway):
+    # With only one reranker, a request would not have to name it.
+    import_encoder(palisade, "second-reranker", "ForSequenceClassification", ["relevant"])
     signed = gateway.metric("jobs_signed_total")
     classify = f"/models/{CLASSIFIER}"
     tag = f"/models/{TAGGER}"
@@ -196,7 +192,9 @@ def test_refusals_say_what_to_do_and_cost_nothing(gateway):
     assert gateway.metric("jobs_signed_total") == signed
 
 
-def test_refusals_of_validators_say_what_to_do(gateway):
+def test_refusals_of_validators_say_what_to_do(gateway, monkeypatch):
+    # The gate sets this variable, with which the client would not even call the gateway.
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", False)
     with pytest.raises(BadRequestError, match="takes 512 tokens.*set parameters.truncation"):
         hugging_face(gateway, CLASSIFIER).text_classification(LONG)
     body = {"model": EMBEDDER, "input": "a", "truncate_prompt_tokens": 2}
@@ -214,7 +212,7 @@ def test_the_command_line_gives_the_same_response_without_a_network(palisade, ga
         assert local["response"] == gateway.proven(job)[1]
 
 
-def test_batches_and_pairs_in_both_protocols(gateway, reference):
+def test_batches_and_pairs_in_both_protocols(gateway, reference, reranker):
     inputs = ["the longest of the texts", {"text": "one", "text_pair": "two"}, ""]
     expected = close(reference(CLASSIFIER, inputs, top_k=None))
     path = f"/models/{CLASSIFIER}"
@@ -228,7 +226,7 @@ def test_batches_and_pairs_in_both_protocols(gateway, reference):
 
 
 @pytest.mark.parametrize("client", [cohere.Client, cohere.ClientV2])
-def test_cohere_gets_the_ranking_of_transformers(gateway, reference, client):
+def test_cohere_gets_the_ranking_of_transformers(gateway, reference, reranker, client):
     client = client(api_key=gateway.token, base_url=gateway.url)
     results = client.rerank(model="reranker", query=QUERY, documents=DOCUMENTS, top_n=3).results
     found = [{"index": one.index, "score": one.relevance_score} for one in results]
@@ -237,7 +235,7 @@ def test_cohere_gets_the_ranking_of_transformers(gateway, reference, client):
         client.rerank(model=RERANKER, query="a", documents=["b", LONG])
 
 
-def test_documents_and_logits_are_returned_on_request(gateway, reference):
+def test_documents_and_logits_are_returned_on_request(gateway, reference, reranker):
     client = cohere.Client(api_key=gateway.token, base_url=gateway.url)
     documents = [DOCUMENTS[0], {"text": DOCUMENTS[1], "id": "7"}]
     results = client.rerank(model="reranker", query=QUERY, documents=documents, return_documents=True).results
@@ -247,7 +245,7 @@ def test_documents_and_logits_are_returned_on_request(gateway, reference):
     assert ranks == ranked(reference, "reranker", QUERY, DOCUMENTS, function_to_apply="none")
 
 
-def test_proofs_show_decisions_in_words(gateway, auditor):
+def test_proofs_show_decisions_in_words(gateway, auditor, reranker):
     for model, path, body, words in [
         (CLASSIFIER, f"/models/{CLASSIFIER}", {"inputs": "A Wonderful Film"}, ["A Wonderful Film", "allow", "flag"]),
         (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "Merkel"]),
@@ -272,7 +270,7 @@ def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm):
     assert (response["input"]["tokens"], response["input"]["truncated"]) == (4, True)
 
 
-def test_the_snippets_of_the_book(gateway, toxic, capsys):
+def test_the_snippets_of_the_book(gateway, toxic, reranker, capsys):
     for snippet in book.blocks("docs/run/gateway.md", "python", "Classify, rank and embed"):
         exec(snippet.replace("http://127.0.0.1:8650", gateway.url), {"token": gateway.token})
     assert re.fullmatch(r"toxic 0\.9\d+\n[0-9a-f]{64} Paris is the capital of France\.\n", capsys.readouterr().out)

@@ -24,10 +24,9 @@ def clerk(palisade):
 
 
 @pytest.fixture(scope="module")
-def reference(palisade, gateway, tmp_path_factory):
+def reference(palisade, gateway, builder, tmp_path_factory):
     """What `scoring_reference.py` finds for SmolLM2 with f32 weights."""
     model = pathlib.Path(os.environ["MODELS"], CHAT)
-    builder = pathlib.Path(os.environ["BUILDER"])
     palisade.json("model", "import", model, "--name", EXACT, "--precision", "f32")
     palisade.json("model", "push", EXACT, "--key", "client-1")
     folder = tmp_path_factory.mktemp("reference")

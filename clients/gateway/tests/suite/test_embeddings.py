@@ -27,8 +27,8 @@ TEXTS = ["a sentence", "", "Größere Straßen, 東京 and 🙂!", "word " * 254
 
 
 @pytest.fixture(scope="module")
-def export(palisade):
-    return palisade.json("model", "import", EXPORT, "--revision", EXPORT_COMMIT)
+def export(import_published):
+    return import_published(EXPORT, EXPORT_COMMIT)
 
 
 def reference(texts, pooling="mean"):

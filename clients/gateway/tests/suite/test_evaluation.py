@@ -10,6 +10,8 @@ import pytest
 from harness import ROOT
 from tiny import CHAT as TINY
 
+# The example imports a published model.
+pytestmark = pytest.mark.download
 EXAMPLE = ROOT / "examples/evaluation"
 EXAM = json.loads((EXAMPLE / "questions.json").read_text())
 FAILED = EXAM["questions"][4]

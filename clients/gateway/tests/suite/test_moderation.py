@@ -5,6 +5,8 @@ import re
 import book
 import pytest
 
+# The example imports a published model.
+pytestmark = pytest.mark.download
 PAGE = "examples/moderation/README.md"
 
 
