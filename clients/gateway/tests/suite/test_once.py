@@ -189,7 +189,7 @@ def test_the_command_line_and_the_gateway_share_their_answers(
 
 @on_both_databases
 def test_what_is_decided_anew(start):
-    gateway = start("--retry-seconds", "0")
+    gateway = start("--retry-seconds", "0", "--store-false", "honour")
     seen = set()
 
     def assert_is_new(answer, status=200):

@@ -202,7 +202,7 @@ def test_proofs_are_found_by_model_reference_and_time(start, tiny):
                 return ids
             query["after"] = page["last_id"]
 
-    gateway = start()
+    gateway = start("--store-false", "honour")
     loans = []
     texts = []
     again = {"Palisade-Again": "true"}
