@@ -3,12 +3,21 @@
 import contextlib
 import http.server
 import json
+import socket
 import threading
+
+import httpx
+from harness import TLS
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+
+    def handle(self):
+        # A pool that threads share can close a connection which one of them has just begun to use.
+        with httpx.Client(verify=TLS) as self.upstream:
+            super().handle()
 
     def forward(self):
         body = self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -18,7 +27,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         def honest():
             is_queued = self.server.queues_jobs and (self.command, self.path) == ("POST", "/v1/jobs")
             path = self.path + ("?on_shortage=wait" if is_queued else "")
-            answer = self.server.client.request(self.command, path, headers=self.headers.items(), content=body)
+            request = self.server.client.build_request(self.command, path, headers=self.headers.items(), content=body)
+            answer = self.upstream.send(request)
             own_headers.update((name, value) for name, value in answer.headers.items() if "palisade" in name)
             return answer.status_code, answer.content
 
@@ -38,6 +48,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+class Server(http.server.ThreadingHTTPServer):
+    # With the default of 5, the kernel delays or drops connections that a gateway opens at once.
+    request_queue_size = socket.SOMAXCONN
+
+
 def job_input(request):
     """The input file that comes with a small job, or nothing for any other request."""
     is_job = (request.command, request.path) == ("POST", "/v1/jobs")
@@ -54,7 +69,7 @@ def listening():
 
     With `queues_jobs`, it accepts jobs that too few validators can run, as if those had dropped out just after.
     """
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with Server(("127.0.0.1", 0), Handler) as server:
         server.authority = f"127.0.0.1:{server.server_port}"
         server.url = f"http://{server.authority}"
         server.queues_jobs = False
