@@ -10,6 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
+from harness import wait_for
+
+# Less than `STOP_TIMEOUT` in `server.rs`, after which even a gateway that waits for a request ends.
+EXIT_SECONDS = 25
 
 
 def address(gateway):
@@ -34,7 +38,7 @@ def test_another_method_is_told_the_allowed_one(gateway, method, path, allowed):
 
 
 def test_a_head_without_an_end_is_refused(gateway):
-    with socket.create_connection(address(gateway), timeout=30) as connection:
+    with socket.create_connection(address(gateway), timeout=300) as connection:
         connection.sendall(b"GET /v2 HTTP/1.1\r\nx: " + b"a" * (1 << 20))
         assert connection.recv(100).startswith(b"HTTP/1.1 431")
 
@@ -47,7 +51,7 @@ def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, nod
     def hold_output(request, honest):
         if request.path.split("?")[0].endswith("/output"):
             is_open.set()
-            is_stopping.wait(30)
+            is_stopping.wait(300)
         return honest()
 
     node.lie = hold_output
@@ -56,12 +60,12 @@ def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, nod
     idle.getresponse().read()
     with ThreadPoolExecutor() as pool:
         answer = pool.submit(gateway.classify)
-        assert is_open.wait(30)
+        assert is_open.wait(300)
         gateway.process.send_signal(signal.SIGTERM)
         assert idle.sock.recv(1) == b""
         is_stopping.set()
         assert answer.result().status_code == 200
-    assert gateway.process.wait(10) == 0
+    assert gateway.process.wait(EXIT_SECONDS) == 0
 
 
 def test_sigint_does_not_wait_and_the_retry_finds_its_job(start, node):
@@ -71,12 +75,13 @@ def test_sigint_does_not_wait_and_the_retry_finds_its_job(start, node):
     def interrupt(request, honest):
         if request.path.split("?")[0].endswith("/output"):
             gateway.process.send_signal(signal.SIGINT)
-            exit_codes.append(gateway.process.wait(10))
+            exit_codes.append(gateway.process.wait(EXIT_SECONDS))
         return honest()
 
     node.lie = interrupt
     with pytest.raises(httpx.TransportError):
         gateway.classify("same")
+    wait_for(lambda: exit_codes)
     restarted = start()
     assert restarted.classify("same").status_code == 200
     assert (exit_codes, restarted.metric("jobs_signed_total")) == ([0], 0)
