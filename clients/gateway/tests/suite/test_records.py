@@ -12,6 +12,7 @@ import pathlib
 import resource
 import shutil
 import signal
+import sqlite3
 import ssl
 import subprocess
 import threading
@@ -183,6 +184,16 @@ def fill(file):
     assert full.value.errno == errno.ENOSPC
 
 
+def fill_with_an_empty_log(file, database):
+    """Whether that has succeeded. Otherwise the gateway can make room, by emptying the log itself."""
+    file.unlink(missing_ok=True)
+    with contextlib.closing(sqlite3.connect(database.file)) as connection:
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+    fill(file)
+    log = pathlib.Path(f"{database.file}-wal")
+    return not log.exists() or log.stat().st_size == 0
+
+
 @pytest.mark.parametrize("is_restarted", [False, True], ids=["running", "restarted"])
 def test_on_a_full_disk_the_gateway_is_not_ready_and_still_reads_and_erases(palisade, small_disk, node_url, is_restarted):
     database = Sqlite(small_disk / "records")
@@ -194,7 +205,7 @@ def test_on_a_full_disk_the_gateway_is_not_ready_and_still_reads_and_erases(pali
         if is_restarted:
             gateway.process.terminate()
             gateway.process.wait()
-        fill(filler)
+        wait_for(lambda: fill_with_an_empty_log(filler, database))
         if is_restarted:
             gateway = stack.enter_context(Gateway(palisade, *database.options))
         assert not gateway.is_ready()
