@@ -133,7 +133,8 @@ def test_connections_do_not_use_up_a_low_limit_on_files(palisade, connect, datab
 
 
 def test_readiness_probes_share_one_check_of_a_node_that_hangs(start, node, connect):
-    gateway = start("--api", node.url)
+    # Without `--model`, the list of models would wait for the node's listings.
+    gateway = start("--api", node.url, "--model", "digits")
     asked = []
     is_over = threading.Event()
 

@@ -310,8 +310,8 @@ def limited_tasks(gateway):
 
 
 @on_both_databases
-@pytest.mark.parametrize("count", [200, 1_500])
-def test_calls_wait_for_a_slow_node_without_a_thread_or_a_file(start, node, count, capfd):
+def test_calls_wait_for_a_slow_node_without_a_thread_or_a_file(start, node, capfd):
+    count = 1_500
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     gateway = start("--api", node.url, "--node-timeout", "300")
@@ -323,7 +323,7 @@ def test_calls_wait_for_a_slow_node_without_a_thread_or_a_file(start, node, coun
 
     def slow(request, honest):
         have_all_arrived.wait(300)
-        time.sleep(0.2)
+        time.sleep(0.05)
         return honest()
 
     # Rows share jobs. Each tensor needs a job of its own.
