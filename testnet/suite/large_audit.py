@@ -20,7 +20,7 @@ import time
 
 import local_net
 from palisade import Client, import_model
-from reasons import POLICY, train
+from table_models import CREDIT_POLICY, credit_model
 
 LISTING = "audit.example/credit"
 # `map` keeps the results of one call in memory.
@@ -32,8 +32,8 @@ POLL_SECONDS = 0.01
 
 
 def decide(net, count):
-    pipeline, loans = train()
-    import_model(pipeline, sample=loans, name="credit", policy=POLICY)
+    pipeline, loans = credit_model()
+    import_model(pipeline, sample=loans, name="credit", policy=CREDIT_POLICY)
     net.palisade("--key=client-1", "model", "publish", "credit", "credit", "--yes")
     with Client.testnet(directory=net.folder) as client:
         for first in range(0, count, ROWS_PER_CALL):

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 import local_net
 import pandas as pd
-from reasons import POLICY, train
+from table_models import CREDIT_POLICY, credit_model
 
 from palisade import Client, import_model
 
@@ -49,8 +49,8 @@ def best_seconds(work: Callable[[], object]) -> float:
 
 
 def decide(net: str, database: str, count: str) -> None:
-    pipeline, loans = train()
-    model = import_model(pipeline, sample=loans, name="credit", policy=POLICY)
+    pipeline, loans = credit_model()
+    model = import_model(pipeline, sample=loans, name="credit", policy=CREDIT_POLICY)
     with Client.testnet(directory=net, database=database) as client:
         for first in range(0, int(count), ROWS_PER_CALL):
             numbers = range(first, min(first + ROWS_PER_CALL, int(count)))

@@ -8,40 +8,38 @@ recorded in a new SQLite database. Prints a Markdown table, and fails if a targe
 """
 
 import argparse
-import contextlib
 import csv
 import json
 import logging
 import os
 import pathlib
-import pickle
-import resource
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+import gateways
 import lightgbm
 import local_net
 import numpy as np
 import pandas as pd
+from table_models import NARROW_COLUMNS, WIDE_COLUMNS, applicants, trained
 
 OLD_COMMIT = "28159825"
 PACKAGE = "clients/python/src"
 # The old command puts a whole file into one job, so it gets the rows in several files.
 OLD_FILE_ROWS = 16_000
-NARROW_COLUMNS = 12
-WIDE_COLUMNS = 200
 # A wide row stands for this many narrow ones.
 WIDE_ROW_WEIGHT = 16
 CALL_ROWS = 1_000
 CALLERS = 16
-OPEN_FILES = 4_096
+# These callers send one row at a time.
+LONE_CALLERS = 1_000
+LONE_ROWS = 20_000
 COMMAND_MIB_MAX = 256
 Figures = dict[str, float]
 
@@ -63,34 +61,21 @@ TARGETS = {
 }
 
 
-def applicants(count: int, columns: int, prefix: str = "") -> pd.DataFrame:
-    """Amounts, ratios with all their digits, and one category. `prefix` begins the references."""
-    random = np.random.default_rng(count)
-    frame = pd.DataFrame(
-        {
-            f"value_{at}": random.integers(0, 90_000, count) if at % 2 else random.random(count)
-            for at in range(columns - 1)
-        }
-    )
+def loans(count: int, seed: int) -> pd.DataFrame:
+    """The rows of the many callers, which have no references."""
+    random = np.random.default_rng(seed)
+    numbers = {f"amount_{at}": random.integers(0, 90_000, count) for at in range(8)}
     kinds = ["own", "rent", "free"]
-    more: dict[str, Any] = {"housing": pd.Categorical(random.choice(kinds, count), kinds)}
-    if prefix:
-        more["reference"] = [f"{prefix}-{number}" for number in range(count)]
-    return frame.assign(**more)
+    housing = pd.Categorical(random.choice(kinds, count), kinds)
+    return pd.DataFrame({"age": random.integers(18, 80, count), **numbers, "housing": housing})
 
 
-def trained(columns: int, trees: int, folder: pathlib.Path) -> tuple[Any, pd.DataFrame]:
-    """Returns a classifier and a sample. Both releases get the same."""
-    file = folder / f"{columns}-{trees}.pickle"
-    frame = applicants(2_000, columns)
-    if not file.exists():
-        noise = np.random.default_rng(0).normal(0, 0.5, len(frame))
-        is_bad = frame.value_0 - frame.value_2 + 0.3 * (frame.housing == "rent") + noise > 0
-        # A tree sees only a few columns, so that training takes seconds.
-        options = {"learning_rate": 0.02, "colsample_bytree": NARROW_COLUMNS / columns}
-        model = lightgbm.LGBMClassifier(n_estimators=trees, n_jobs=1, verbose=-1, **options)
-        file.write_bytes(pickle.dumps(model.fit(frame, is_bad)))
-    return pickle.loads(file.read_bytes()), frame
+def loan_model() -> tuple[Any, pd.DataFrame]:
+    """Returns a classifier of `loans` and a sample."""
+    frame = loans(5_000, seed=0)
+    risk = frame.amount_0 - frame.amount_1 + 30_000 * (frame.housing == "rent") - 400 * frame.age
+    declined = risk + np.random.default_rng(0).normal(0, 20_000, len(frame)) > 0
+    return lightgbm.LGBMClassifier(n_estimators=100, verbose=-1).fit(frame, declined), frame[:500]
 
 
 def peak_mib(pid: int) -> float:
@@ -186,21 +171,6 @@ class Bench:
             raise SystemExit("the command has not decided every row")
         return figures | {"peak_mib": max(peaks)}
 
-    @contextlib.contextmanager
-    def gateway(self) -> Iterator[dict[str, str]]:
-        options = ["--listen=127.0.0.1:0", "--output=json", "--daily-limit=10000PAL"]
-        with subprocess.Popen(
-            [self.net.program, "gateway", *options],
-            cwd=self.net.folder,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-        ) as process:
-            try:
-                assert process.stdout
-                yield json.loads(process.stdout.readline())
-            finally:
-                process.kill()
-
     def measure_http(self) -> Figures:
         model = self.pushed(NARROW_COLUMNS)
         calls = self.rows // CALL_ROWS
@@ -210,30 +180,31 @@ class Bench:
             part = frame[start : start + CALL_ROWS]
             rows = part.drop(columns="reference").to_dict("records")
             bodies.append(json.dumps({"instances": rows, "references": list(part["reference"])}))
-        with self.gateway() as started, ThreadPoolExecutor(CALLERS) as callers:
-            url = f"{started['url']}/v1/models/{model}:predict"
-            token = pathlib.Path(started["token_file"]).read_text().strip()
-            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        with gateways.running(self.net) as gateway, ThreadPoolExecutor(CALLERS) as callers:
 
             def call(body: str) -> None:
-                request = urllib.request.Request(url, body.encode(), headers)
-                with urllib.request.urlopen(request) as answer:
-                    assert answer.read().count(b'"scores"') == CALL_ROWS
+                answer = gateway.post(f"/v1/models/{model}:predict", body.encode())
+                assert answer.count(b'"scores"') == CALL_ROWS
 
             call(bodies.pop())
             return self.timed(calls * CALL_ROWS, lambda: list(callers.map(call, bodies)))
 
     def measure_callers(self) -> Figures:
-        import gathering
+        from palisade import import_model
 
-        resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
-        gathering.hundred_trees()
-        bodies = gathering.rows(gathering.CALLED_ROWS)
-        with gathering.gateway(self.net) as gateway:
-            gateway.predict(gathering.rows(1), 1)
+        model, sample = loan_model()
+        import_model(model, sample=sample, name="loan", labels=["approved", "declined"])
+        rows = loans(LONE_ROWS, seed=1).to_dict("records")
+        with gateways.running(self.net, "--key=client-1") as gateway:
+
+            def predict(rows: list[dict[str, Any]], callers: int) -> None:
+                bodies = (json.dumps({"instances": [row]}).encode() for row in rows)
+                gateway.post_together("/v1/models/loan:predict", bodies, callers)
+
+            predict(loans(1, seed=2).to_dict("records"), 1)
             before = gateway.cpu_seconds()
-            figures = self.timed(len(bodies), lambda: gateway.predict(bodies, gathering.CALLERS))
-            return figures | {"gateway_us": 1e6 * (gateway.cpu_seconds() - before) / len(bodies)}
+            figures = self.timed(len(rows), lambda: predict(rows, LONE_CALLERS))
+            return figures | {"gateway_us": 1e6 * (gateway.cpu_seconds() - before) / len(rows)}
 
 
 def measure(program: str, folder: str, rows: str, file_rows: str, *names: str) -> None:
