@@ -48,7 +48,9 @@ def training_data(columns: int) -> tuple[pd.DataFrame, pd.Series]:
     """Returns applicants, and whether each is bad."""
     frame = applicants(2_000, columns)
     noise = np.random.default_rng(0).normal(0, 0.5, len(frame))
-    return frame, frame.value_0 - frame.value_2 + 0.3 * (frame.housing == "rent") + noise > 0
+    is_bad = frame.value_0 - frame.value_2 + 0.3 * (frame.housing == "rent") + noise > 0
+    # onnxmltools takes no truth values as classes.
+    return frame, is_bad.astype(int)
 
 
 def trained(columns: int, trees: int, folder: pathlib.Path) -> tuple[Any, pd.DataFrame]:
