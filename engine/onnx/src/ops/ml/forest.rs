@@ -15,6 +15,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 use crate::Buffer;
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
 use crate::image::stored;
+use crate::ops::ml::forest_bins::LazyBins;
 
 /// Number of input rows or trees that are evaluated together, so that their memory accesses
 /// overlap.
@@ -130,6 +131,7 @@ pub(super) struct Forest {
     pub(super) only_at_most: bool,
     /// Whether a branch is a [`Test::Among`], even of no numbers.
     has_sets: bool,
+    pub(super) bins: LazyBins,
 }
 stored!(Forest {
     trees,
@@ -142,7 +144,8 @@ stored!(Forest {
     features,
     max_row_votes,
     only_at_most,
-    has_sets
+    has_sets,
+    bins
 });
 
 /// A [`Forest`] to which trees are still being added. The fields mean the same as there.
@@ -312,11 +315,18 @@ impl ForestBuilder {
             max_row_votes: self.max_row_votes,
             only_at_most,
             has_sets,
+            bins: LazyBins::default(),
         }
     }
 }
 
 impl Forest {
+    /// The numbers of the [`Test::Among`] at this node.
+    pub(super) fn members_of(&self, node: usize) -> &[f64] {
+        let [start, end] = self.ranges[node];
+        &self.members[start as usize..end as usize]
+    }
+
     /// Upper bound of the node visits and votes for one input row, used to charge fuel. A single
     /// row descends [`LANES`] trees together, so each group costs `LANES` times its deepest tree.
     pub(super) fn row_work(&self) -> usize {

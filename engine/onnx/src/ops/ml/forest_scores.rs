@@ -1,17 +1,15 @@
 //! Evaluates a [`Forest`] for the rows of an input.
 //!
-//! The rows are split into blocks, which are divided among threads. Within a block, [`LANES`] rows
-//! descend a tree together, so that their memory accesses overlap. Every row receives its votes
-//! (leaf weights) in tree order, so the result does not depend on this grouping.
+//! The rows are split into blocks, which are divided among threads. A block goes to `forest_bins` where
+//! it can. Otherwise [`LANES`] rows descend a tree together, so that their memory accesses overlap. Every
+//! row receives its votes (leaf weights) in tree order, so the result does not depend on this grouping.
 
 use std::array::from_fn;
 
 use crate::convert::Number;
 use crate::kernels::share_pieces;
 use crate::ops::ml::forest::{Aggregate, Forest, LANES, TestKind, max_depth};
-
-/// Rows per block: few enough to stay in the CPU cache while all trees are evaluated for them.
-const BLOCK_ROWS: usize = 128;
+use crate::ops::ml::forest_bins::{BINNED_ROWS_MIN, BLOCK_ROWS};
 
 impl Forest {
     /// Aggregates the votes (leaf weights) of all trees in tree order, in the type `A`, and adds
@@ -68,9 +66,13 @@ impl Forest {
         let mut scores = vec![start; rows.len() / columns * self.targets];
         let outputs = scores.chunks_mut(BLOCK_ROWS.saturating_mul(self.targets));
         let blocks = rows.chunks(BLOCK_ROWS.saturating_mul(columns)).zip(outputs);
+        let binned = self.binned_for(rows.len() / columns);
         share_pieces(blocks.collect(), threads, |blocks| {
             for (rows, scores) in blocks {
-                self.score_block(rows, columns, scores, &combine);
+                match binned.filter(|_| rows.len() / columns >= BINNED_ROWS_MIN) {
+                    Some(binned) => binned.score_block(rows, columns, scores, &combine),
+                    None => self.score_block(rows, columns, scores, &combine),
+                }
             }
         });
         scores
@@ -154,10 +156,9 @@ impl Forest {
             TestKind::AT_MOST => number <= node.split,
             TestKind::EQUAL => number == node.split,
             _ => {
-                let [start, end] = self.ranges[node_index as usize];
                 // Adding 0.0 turns -0.0 into 0.0.
                 let order = |member: &f64| member.total_cmp(&(number + 0.0));
-                self.members[start as usize..end as usize].binary_search_by(order).is_ok()
+                self.members_of(node_index as usize).binary_search_by(order).is_ok()
             }
         }
     }

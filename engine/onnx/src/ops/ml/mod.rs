@@ -11,6 +11,7 @@ pub(super) mod encoders;
 pub(super) mod ensemble;
 pub(super) mod features;
 mod forest;
+mod forest_bins;
 mod forest_scores;
 mod legacy_trees;
 pub(super) mod linear;
