@@ -64,6 +64,7 @@ mod run;
 mod samples;
 mod sequence;
 mod shape;
+mod stack;
 mod table;
 mod tensor;
 #[cfg(test)]
@@ -87,5 +88,6 @@ pub use image::Image;
 pub use model::{Limits, Model, ValueInfo};
 pub use palisade_onnx_format::{Dim, FormatError};
 pub use sequence::Sequence;
+pub use stack::Stack;
 pub use table::operators;
 pub use tensor::{Element, Tensor, TensorData};

@@ -98,7 +98,7 @@ pub(crate) fn run(
     Ok(outputs)
 }
 
-/// Runs a single node outside of a graph, for constant folding.
+/// Runs a single node outside of a graph, for constant folding and for a stack.
 pub(crate) fn run_alone(
     node: &GraphNode,
     inputs: Vec<Option<Tensor>>,
@@ -133,7 +133,11 @@ fn outputs_of(graph: &Graph, values: &[Option<Tensor>]) -> Result<Vec<Tensor>> {
 
 /// Fetches an input of a node. The last reader moves the tensor out of its slot, so that the
 /// operator can overwrite it in place.
-fn read_input(graph: &Graph, source: ValueSource, values: &mut [Option<Tensor>]) -> Option<Tensor> {
+pub(crate) fn read_input(
+    graph: &Graph,
+    source: ValueSource,
+    values: &mut [Option<Tensor>],
+) -> Option<Tensor> {
     match source {
         ValueSource::Constant(at) => Some(graph.constants[at].clone()),
         ValueSource::Slot(slot) => values[slot].clone(),

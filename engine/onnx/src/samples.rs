@@ -23,32 +23,42 @@ pub(crate) fn sample(output: &Tensor, budget: &Budget, sink: SampleSink<'_>) -> 
         _ => output.len().min(SAMPLES_MAX) * output.dtype().width(),
     };
     budget.charge(bytes as u64, BYTE_MILLIFUEL)?;
-    let Some(sink) = sink else {
-        return Ok(());
-    };
+    if let Some(sink) = sink {
+        sample_rows(output, 1, sink);
+    }
+    Ok(())
+}
+
+/// Divides a tensor into `rows` equal parts, and passes on the samples of each as if it were a whole output.
+pub(crate) fn sample_rows(output: &Tensor, rows: usize, sink: &dyn Fn(&[u8])) {
+    let length = (output.len() / rows).max(1);
+    macro_rules! numbers {
+        ($elements:expr, $encode:expr) => {
+            $elements.chunks(length).for_each(|row| numbers(row, sink, $encode))
+        };
+    }
     match output.data() {
-        TensorData::F32(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        TensorData::F64(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        TensorData::F16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        TensorData::BF16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        TensorData::I8(elements) => numbers(elements, sink, i8::to_le_bytes),
-        TensorData::I16(elements) => numbers(elements, sink, i16::to_le_bytes),
-        TensorData::I32(elements) => numbers(elements, sink, i32::to_le_bytes),
-        TensorData::I64(elements) => numbers(elements, sink, i64::to_le_bytes),
-        TensorData::U8(elements) => numbers(elements, sink, u8::to_le_bytes),
-        TensorData::U16(elements) => numbers(elements, sink, u16::to_le_bytes),
-        TensorData::U32(elements) => numbers(elements, sink, u32::to_le_bytes),
-        TensorData::U64(elements) => numbers(elements, sink, u64::to_le_bytes),
-        TensorData::Bool(elements) => numbers(elements, sink, |x| [u8::from(x)]),
+        TensorData::F32(elements) => numbers!(elements, |x| x.canonical().to_le_bytes()),
+        TensorData::F64(elements) => numbers!(elements, |x| x.canonical().to_le_bytes()),
+        TensorData::F16(elements) => numbers!(elements, |x| x.canonical().to_le_bytes()),
+        TensorData::BF16(elements) => numbers!(elements, |x| x.canonical().to_le_bytes()),
+        TensorData::I8(elements) => numbers!(elements, i8::to_le_bytes),
+        TensorData::I16(elements) => numbers!(elements, i16::to_le_bytes),
+        TensorData::I32(elements) => numbers!(elements, i32::to_le_bytes),
+        TensorData::I64(elements) => numbers!(elements, i64::to_le_bytes),
+        TensorData::U8(elements) => numbers!(elements, u8::to_le_bytes),
+        TensorData::U16(elements) => numbers!(elements, u16::to_le_bytes),
+        TensorData::U32(elements) => numbers!(elements, u32::to_le_bytes),
+        TensorData::U64(elements) => numbers!(elements, u64::to_le_bytes),
+        TensorData::Bool(elements) => numbers!(elements, |x| [u8::from(x)]),
         TensorData::String(texts) => {
-            for text in chosen(texts) {
+            for text in texts.chunks(length).flat_map(chosen) {
                 sink(&u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
                 sink(text.as_bytes());
             }
         }
         TensorData::Sequence(_) => {}
     }
-    Ok(())
 }
 
 /// The elements that are taken.
