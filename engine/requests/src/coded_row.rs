@@ -1,12 +1,12 @@
-//! [`CodedRow`]: reads the bytes of a request straight into the input of a table model's graph.
+//! [`RowReader`]: reads the bytes of a request straight into the input of a table model's graph.
 //!
 //! It is a shortcut for the requests that clients write, and has no errors of its own. What it does not take
 //! goes through [`Request::from_bytes`](crate::Request::from_bytes) and [`Request::check`](crate::Request::check).
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use crate::encoding::{AFTER_ROW, BEFORE_ROW};
-use crate::{JSON_BYTES_MAX, Json, REFERENCE_BYTES_MAX, Table};
+use crate::encoding::{AFTER_ROW, BEFORE_ROW, to_json};
+use crate::{Column, JSON_BYTES_MAX, Json, REFERENCE_BYTES_MAX, Range, Table};
 
 /// A request that a table takes.
 #[derive(Debug)]
@@ -16,27 +16,47 @@ pub struct CodedRow {
     pub reference: Option<String>,
 }
 
+/// Reads the requests for one table.
+#[derive(Debug)]
+pub struct RowReader<'a>(Vec<ExpectedColumn<'a>>);
+
+#[derive(Debug)]
+struct ExpectedColumn<'a> {
+    /// The bytes between the previous value and its own.
+    before: Vec<u8>,
+    column: &'a Column,
+    range: Option<&'a Range>,
+}
+
 /// Reads bytes only as far as they are written in the one encoding of a request.
 struct CanonicalReader<'a> {
     rest: &'a [u8],
     written: Vec<u8>,
 }
 
-impl CodedRow {
+impl<'a> RowReader<'a> {
+    #[must_use]
+    pub fn new(table: &'a Table) -> Self {
+        let columns = table.columns_with_ranges().enumerate().map(|(at, (column, range))| {
+            let separator: &[u8] = if at == 0 { b"{" } else { b"," };
+            let before = [separator, &to_json(&column.name), b":"].concat();
+            ExpectedColumn { before, column, range }
+        });
+        Self(columns.collect())
+    }
+
     /// `None` unless the bytes are a valid request whose columns are in the order of the table.
     #[must_use]
-    pub fn read(table: &Table, request: &[u8]) -> Option<Self> {
-        if request.len() > JSON_BYTES_MAX || table.columns.is_empty() {
+    pub fn read(&self, request: &[u8]) -> Option<CodedRow> {
+        if request.len() > JSON_BYTES_MAX || self.0.is_empty() {
             return None;
         }
         let mut reader = CanonicalReader { rest: request, written: Vec::with_capacity(64) };
-        let mut numbers = Vec::with_capacity(table.columns.len());
+        let mut numbers = Vec::with_capacity(self.0.len());
         reader.skip(BEFORE_ROW)?;
-        for (column, range) in table.columns_with_ranges() {
-            reader.skip(if numbers.is_empty() { b"{" } else { b"," })?;
-            reader.skip_json(&column.name)?;
-            reader.skip(b":")?;
-            numbers.push(column.encode_within(range, &reader.scalar()?).ok()?);
+        for ExpectedColumn { before, column, range } in &self.0 {
+            reader.skip(before)?;
+            numbers.push(column.encode_within(*range, &reader.scalar()?).ok()?);
         }
         reader.skip(b"}")?;
         reader.skip(AFTER_ROW)?;
@@ -45,7 +65,7 @@ impl CodedRow {
             Json::String(text) if text.len() <= REFERENCE_BYTES_MAX => Some(text),
             _ => return None,
         };
-        (reader.rest == b"}").then_some(Self { numbers, reference })
+        (reader.rest == b"}").then_some(CodedRow { numbers, reference })
     }
 }
 
@@ -55,20 +75,15 @@ impl CanonicalReader<'_> {
         Some(())
     }
 
-    fn skip_json(&mut self, expected: &impl Serialize) -> Option<()> {
-        self.written.clear();
-        serde_json::to_writer(&mut self.written, expected).ok()?;
-        self.rest = self.rest.strip_prefix(self.written.as_slice())?;
-        Some(())
-    }
-
     /// No column takes a list or an object, and the request's fuel pays for parsing those only once.
     fn scalar(&mut self) -> Option<Json> {
         if !matches!(self.rest.first()?, b'"' | b'-' | b'0'..=b'9' | b't' | b'f' | b'n') {
             return None;
         }
         let value = Json::deserialize(&mut serde_json::Deserializer::from_slice(self.rest)).ok()?;
-        self.skip_json(&value)?;
+        self.written.clear();
+        serde_json::to_writer(&mut self.written, &value).ok()?;
+        self.rest = self.rest.strip_prefix(self.written.as_slice())?;
         Some(value)
     }
 }
@@ -95,7 +110,7 @@ mod tests {
     }
 
     fn by_shortcut(table: &Table, bytes: &[u8]) -> Reading {
-        CodedRow::read(table, bytes).map(|row| (bits(&row.numbers), row.reference))
+        RowReader::new(table).read(bytes).map(|row| (bits(&row.numbers), row.reference))
     }
 
     fn by_request(table: &Table, bytes: &[u8]) -> Reading {
@@ -111,6 +126,9 @@ mod tests {
         for request in REQUESTS.map(str::as_bytes) {
             assert!(by_shortcut(&table, request).is_some());
             assert_eq!(Request::from_bytes(request).unwrap().to_bytes(), request);
+            let decoded = Request::from_bytes(request).unwrap();
+            assert_eq!(decoded.encoded_len(), request.len());
+            assert_eq!(Request::reference_of_row(request), decoded.reference);
             for at in 0..=request.len() {
                 let (before, after) = request.split_at(at);
                 let later = after.get(1..).unwrap_or_default();
@@ -129,7 +147,7 @@ mod tests {
         let table = serde_json::from_str(TABLE).unwrap();
         for (length, is_taken) in [(REFERENCE_BYTES_MAX, true), (REFERENCE_BYTES_MAX + 1, false)] {
             let request = REQUESTS[2].replace(r#":"""#, &format!(r#":"{}""#, "7".repeat(length)));
-            assert_eq!(CodedRow::read(&table, request.as_bytes()).is_some(), is_taken);
+            assert_eq!(RowReader::new(&table).read(request.as_bytes()).is_some(), is_taken);
         }
     }
 }

@@ -182,6 +182,18 @@ impl Request {
         ]))
     }
 
+    /// Whether both are rows for which [`Self::fuel`] and [`Self::response_bytes`] are the same. Computing these
+    /// visits every column, and most rows of a batch have those of the row before.
+    #[must_use]
+    pub fn has_limits_of(&self, other: &Self) -> bool {
+        let steps = |request: &Self| {
+            let is_row = matches!(request.body, RequestBody::Table { .. });
+            let frame = frame_bytes(request.reference.as_deref());
+            is_row.then_some(frame.div_ceil(ROW_PADDING_STEP_BYTES))
+        };
+        steps(self).is_some_and(|own| Some(own) == steps(other))
+    }
+
     /// The length that this request counts for in the size and the fuel of its job, unless it is longer. Both
     /// are public, so the row of a model with a policy counts as the longest that the card allows. For any
     /// other request it is 0.

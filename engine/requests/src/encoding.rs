@@ -44,6 +44,13 @@ impl Request {
         append_elements(to_json(self), self.tensors())
     }
 
+    /// The length of [`Self::to_bytes`]. A row is not copied for that.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        let RequestBody::Table { row } = &self.body else { return self.to_bytes().len() };
+        BEFORE_ROW.len() + row.json().len() + AFTER_ROW.len() + to_json(&self.reference).len() + 1
+    }
+
     /// # Errors
     /// For anything that [`Self::to_bytes`] does not write.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -68,6 +75,16 @@ impl Request {
     #[must_use]
     pub fn json_len(bytes: &[u8]) -> usize {
         split(bytes).0.len()
+    }
+
+    /// The reference of an encoded row, without reading its values. `None` if the bytes do not begin and end as
+    /// [`Self::to_bytes`] writes a row that has one.
+    #[must_use]
+    pub fn reference_of_row(bytes: &[u8]) -> Option<String> {
+        let members = bytes.strip_prefix(BEFORE_ROW)?.strip_suffix(b"}")?;
+        // No string can contain these bytes, because its quotation marks are escaped.
+        let start = members.windows(AFTER_ROW.len()).rposition(|it| it == AFTER_ROW)?;
+        serde_json::from_slice(&members[start + AFTER_ROW.len()..]).ok()
     }
 
     /// Empty for a text task.

@@ -42,7 +42,7 @@ pub use palisade_primitives::tensor::{Dtype, Tensor};
 pub use self::card::*;
 pub use self::chat::*;
 pub use self::check::*;
-pub use self::coded_row::CodedRow;
+pub use self::coded_row::{CodedRow, RowReader};
 pub use self::encoding::{DecodeError, JSON_BYTES_MAX};
 pub use self::error::RequestError;
 pub use self::json::{Json, unique_keys};

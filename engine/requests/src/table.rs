@@ -113,25 +113,14 @@ impl Table {
         Ok(numbers)
     }
 
-    /// An import lists the ranges in the order of the columns, which spares hashing their names.
-    pub(crate) fn columns_with_ranges(&self) -> impl Iterator<Item = (&Column, Option<&Range>)> {
+    /// Each column with its range, if it has one.
+    pub fn columns_with_ranges(&self) -> impl Iterator<Item = (&Column, Option<&Range>)> {
+        // An import lists the ranges in the order of the columns, which spares hashing their names.
         let mut listed = self.ranges.iter().peekable();
         self.columns.iter().map(move |column| {
             let next = listed.next_if(|(name, _)| **name == column.name).map(|(_, range)| range);
             (column, next.or_else(|| self.ranges.get(&column.name)))
         })
-    }
-
-    /// The part of [`Self::encode`] for the column at this position.
-    ///
-    /// # Errors
-    /// If the column does not take the value.
-    ///
-    /// # Panics
-    /// If the table has no such position.
-    pub fn encode_value(&self, position: usize, value: &Json) -> Result<f64, RequestRefusal> {
-        let column = &self.columns[position];
-        column.encode_within(self.ranges.get(&column.name), value)
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
@@ -164,11 +153,27 @@ impl Column {
         if let ColumnKind::Category { categories } = &self.kind { categories } else { &[] }
     }
 
-    pub(crate) fn encode_within(
+    /// The part of [`Table::encode`] for this column.
+    ///
+    /// # Errors
+    /// If the column does not take the value.
+    #[inline]
+    pub fn encode_within(
         &self,
         range: Option<&Range>,
         value: &Json,
     ) -> Result<f64, RequestRefusal> {
+        // Most cells of a batch are such numbers, and each is checked several times on its way.
+        if let (ColumnKind::Number, Json::Number(number)) = (&self.kind, value)
+            && let Some(number) = number.as_f64()
+            && range.is_none_or(|range| range.contains(number))
+        {
+            return Ok(number);
+        }
+        self.encode_any(range, value)
+    }
+
+    fn encode_any(&self, range: Option<&Range>, value: &Json) -> Result<f64, RequestRefusal> {
         let number = self.encode(value).map_err(|why| refusal(&self.name, &why))?;
         match range {
             Some(range) if *value != Json::Null && !range.contains(number) => {

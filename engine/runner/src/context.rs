@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use palisade_onnx::{Budget, ErrorKind, Model, ModelError, Tensor};
+use palisade_onnx::{Budget, ErrorKind, Model, ModelError, Stack, Tensor};
 use palisade_protocol::attestation::TraceHasher;
 use palisade_protocol::job_files::RequestLimits;
 use palisade_requests::cost::RESPONSE_BYTE_FUEL;
@@ -75,6 +75,13 @@ pub(crate) struct GraphRuns {
     pub(crate) cpu: Duration,
 }
 
+/// What a run of the graph has taken.
+#[derive(Clone, Copy)]
+pub(crate) struct RunCost {
+    pub(crate) fuel: u64,
+    pub(crate) peak_bytes: u64,
+}
+
 /// Everything that changes while a request runs. Each request gets a new one.
 pub(crate) struct RequestContext<'a> {
     pub(crate) graph: &'a Model,
@@ -141,6 +148,31 @@ impl<'a> RequestContext<'a> {
         // A run that has failed pays for its work too.
         self.charge(budget.fuel_used())?;
         Ok(outputs?)
+    }
+
+    /// As [`Model::run_stack`]. The request pays nothing, and the trace gets nothing.
+    pub(crate) fn run_stack(&mut self, matrix: Tensor) -> Option<Stack> {
+        let start = (self.runs.clock)();
+        let stack = self.graph.run_stack(matrix);
+        self.runs.cpu += (self.runs.clock)().saturating_sub(start);
+        stack
+    }
+
+    pub(crate) fn allows(&self, cost: RunCost) -> bool {
+        cost.fuel <= self.fuel_left() && cost.peak_bytes <= self.memory_left
+    }
+
+    /// Has the effects of [`Self::run`] on a row of the stack, given that it [allows](Self::allows) its cost.
+    pub(crate) fn replay(
+        &mut self,
+        stack: &Stack,
+        position: usize,
+        cost: RunCost,
+    ) -> Result<Vec<Tensor>, RequestFailure> {
+        self.peak_bytes = cost.peak_bytes;
+        self.runs.fuel += cost.fuel;
+        self.charge(cost.fuel)?;
+        Ok(stack.replay(position, &mut |samples| self.runs.trace.update(samples))?)
     }
 
     /// Runs the tokenizer or the chat template with the fuel and the memory that are left.
@@ -225,6 +257,10 @@ impl<'a> RequestContext<'a> {
 
     pub(crate) fn memory_left(&self) -> u64 {
         self.memory_left
+    }
+
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        self.peak_bytes
     }
 
     pub(crate) fn fuel_used(&self) -> u64 {

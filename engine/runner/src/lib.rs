@@ -6,7 +6,7 @@
 //!
 //! 1. [`prepare`] checks the CPU and the job's engine number ([`palisade_protocol::engine`]).
 //! 2. The sandbox installs a stricter seccomp filter. Only then are task, model and input read.
-//! 3. `run` opens the model, and `task` answers each request by itself.
+//! 3. `run` opens the model, and `task` answers each request as if it were the only one.
 //! 4. The [`RunnerReport`] with the responses or the error, and the trace, is written to stdout.
 //!
 //! A client runs the same code in its own process, with the same responses and fuel:
@@ -50,6 +50,7 @@ mod prepared;
 mod reasons;
 pub mod report;
 pub mod request;
+mod row_runs;
 mod run;
 mod speed;
 mod table;

@@ -8,6 +8,9 @@
 //! For a linear scorecard each of the three is the column's lost points. With several knock-out rules, each
 //! order blames only the first that it meets, which is why the third is needed.
 
+use std::iter::once;
+use std::ops::Range;
+
 use palisade_requests::{Direction, Policy, REASONS_MAX};
 
 /// A probability is kept this far from 0 and 1, where its log-odds are infinite.
@@ -42,6 +45,22 @@ pub(crate) struct Comparison<'a> {
     pub(crate) row: &'a [f64],
 }
 
+/// The rows that [`Comparison::reasons`] scores, in that order.
+pub(crate) fn mixed_rows(baseline: &[f64], row: &[f64]) -> impl Iterator<Item = Vec<f64>> {
+    let replaced = replacements(row.len()).map(|(_, replaced)| replaced);
+    once(0..0).chain(replaced).map(|Range { start, end }| {
+        [&baseline[..start], &row[start..end], &baseline[end..]].concat()
+    })
+}
+
+/// For each mixed row after the baseline: the column that has just gone in, and all that have the request's values.
+fn replacements(columns: usize) -> impl Iterator<Item = (usize, Range<usize>)> {
+    let forward = (0..columns).map(|column| (column, 0..column + 1));
+    let backward = (0..columns).rev().map(move |column| (column, column..columns));
+    let alone = (0..columns).map(|column| (column, column..column + 1));
+    forward.chain(backward).chain(alone)
+}
+
 impl Comparison<'_> {
     /// The positions of the columns that count against the row, the strongest first. There are none if the
     /// baseline is not favourable, or if `score` gives NaN for any row.
@@ -56,18 +75,12 @@ impl Comparison<'_> {
         let baseline_score = score(self.baseline)?;
         let start = self.scale.of(baseline_score);
         let mut shares = vec![0.0; columns];
-        let forward: Vec<usize> = (0..columns).collect();
-        let backward: Vec<usize> = (0..columns).rev().collect();
-        let alone = forward.chunks(1);
-        for order in [&forward[..], &backward[..]].into_iter().chain(alone) {
-            let mut mixed = self.baseline.to_vec();
-            let mut before = start;
-            for &column in order {
-                mixed[column] = self.row[column];
-                let after = self.scale.of(score(&mixed)?);
-                shares[column] += after - before;
-                before = after;
-            }
+        let mut before = start;
+        let mixed = mixed_rows(self.baseline, self.row).skip(1);
+        for ((column, replaced), mixed) in replacements(columns).zip(mixed) {
+            let after = self.scale.of(score(&mixed)?);
+            shares[column] += after - if replaced.len() == 1 { start } else { before };
+            before = after;
         }
         let is_explained = shares.iter().all(|share| share.is_finite())
             && self.policy.is_most_favourable(baseline_score);
@@ -91,7 +104,7 @@ impl Comparison<'_> {
 mod tests {
     use std::convert::Infallible;
 
-    use palisade_requests::cost::mixed_rows;
+    use palisade_requests::cost;
 
     use super::*;
 
@@ -109,7 +122,7 @@ mod tests {
                 #[expect(clippy::cast_possible_truncation, reason = "scores are float32")]
                 Ok::<_, Infallible>(model(row) as f32)
             });
-        assert_eq!(runs, mixed_rows(row.len()));
+        assert_eq!(runs, cost::mixed_rows(row.len()));
         found.unwrap()
     }
 

@@ -30,6 +30,9 @@ use palisade_text::Text;
 use crate::context::{CpuClock, GraphRuns, RequestContext, RequestFailure};
 use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
+use crate::row_runs::{RowRuns, STACK_ROWS_MAX};
+use crate::table::TableModel;
+use crate::task::Description;
 use crate::{ENGINE_ONNX, task};
 
 /// Processor time for each unit of fuel that is charged outside the graph. The sandbox's limit follows from
@@ -37,6 +40,8 @@ use crate::{ENGINE_ONNX, task};
 const TEXT_NS_PER_FUEL: u64 = 4 * RUN_NS_PER_FUEL;
 /// Further time outside the graph, for the page faults of a new process on a busy host.
 const TEXT_TIME_MIN: Duration = Duration::from_millis(100);
+/// So many rows of a table are read before the first of them is answered. They take at most 8 MiB.
+const ROWS_READ_AHEAD: usize = 1_024;
 
 /// A failed job. Outcome and code follow from the model and the input alone.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -121,6 +126,7 @@ struct JobExecution<'a> {
     /// The zeros that hide which decisions the output has.
     padding_bytes: u64,
     runs: GraphRuns,
+    stack_rows_max: usize,
     /// Explains the first error among the responses.
     remark: Option<String>,
 }
@@ -133,6 +139,16 @@ pub(crate) fn run(
     model: Result<AcceptedModel<'_>, RunFailure>,
     bundle: &[u8],
     clock: Option<CpuClock>,
+) -> RunnerReport {
+    run_in_stacks(request, model, bundle, clock, STACK_ROWS_MAX)
+}
+
+fn run_in_stacks(
+    request: &RunRequest,
+    model: Result<AcceptedModel<'_>, RunFailure>,
+    bundle: &[u8],
+    clock: Option<CpuClock>,
+    stack_rows_max: usize,
 ) -> RunnerReport {
     let declined = |reason, remark: &str| RunnerReport::declined(ENGINE_ONNX, reason, remark);
     if !request.input.bundle.matches(bundle) {
@@ -149,8 +165,15 @@ pub(crate) fn run(
         fuel: 0,
         cpu: Duration::ZERO,
     };
-    let mut job =
-        JobExecution { request, secret, fuel_used: 0, padding_bytes: 0, runs, remark: None };
+    let mut job = JobExecution {
+        request,
+        secret,
+        fuel_used: 0,
+        padding_bytes: 0,
+        runs,
+        stack_rows_max,
+        remark: None,
+    };
     let output = catch_unwind(AssertUnwindSafe(|| job.compute_output(&model?, bundle)));
     let fuel = Fuel(job.fuel_used);
     let report = match output {
@@ -197,19 +220,11 @@ impl JobExecution<'_> {
         let card = read_card(manifest, model, *protocol)?;
         let records = read_requests(bundle, *limits)?;
 
-        let start = (self.runs.clock)();
-        let mut responses = Vec::with_capacity(records.len());
-        for (index, record) in records.iter().enumerate() {
-            let response = self.within_limits(graph, record, |context| {
-                task::respond(context, manifest, card.as_ref(), model.text.as_ref(), record.bytes)
-            })?;
-            responses.push(response.unwrap_or_else(|RequestFailure { error, remark }| {
-                self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
-                task::encode_error(error)
-            }));
-            // After each request, so that a job of many slow ones is stopped early.
-            self.check_time(start)?;
-        }
+        let table = card.as_ref().and_then(TableModel::of);
+        let text = model.text.as_ref();
+        let description =
+            Description { manifest, card: card.as_ref(), text, table: table.as_ref() };
+        let responses = self.respond_to_all(graph, &description, &records)?;
         let response_bytes: u64 = responses.iter().map(|response| response.len() as u64).sum();
         let responses = records.iter().zip(&responses).zip(0..);
         let responses: Vec<_> = responses
@@ -219,6 +234,35 @@ impl JobExecution<'_> {
         // The length of the output is public, and must not show which decisions it has.
         pad_to(&mut output, output_len(responses.len(), response_bytes + self.padding_bytes));
         Ok(output)
+    }
+
+    fn respond_to_all(
+        &mut self,
+        graph: &Model,
+        model: &Description<'_>,
+        records: &[RequestRecord<'_>],
+    ) -> Result<Vec<Vec<u8>>, JobAbort> {
+        let start = (self.runs.clock)();
+        let mut responses = Vec::with_capacity(records.len());
+        for records in records.chunks(ROWS_READ_AHEAD) {
+            let read = |record: &RequestRecord<'_>| model.table?.reader.read(record.bytes);
+            let rows = Vec::from_iter(records.iter().map(read));
+            let expected = rows.iter().flatten().filter_map(|row| Some(model.table?.rows_for(row)));
+            let mut runs = RowRuns::new(expected.flatten(), self.stack_rows_max);
+            for (record, row) in records.iter().zip(&rows) {
+                let response = self.within_limits(graph, record, |context| {
+                    task::respond(context, model, &mut runs, record.bytes, row.as_ref())
+                })?;
+                let index = responses.len();
+                responses.push(response.unwrap_or_else(|RequestFailure { error, remark }| {
+                    self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
+                    task::encode_error(error)
+                }));
+                // After each request, so that a job of many slow ones is stopped early.
+                self.check_time(start)?;
+            }
+        }
+        Ok(responses)
     }
 
     /// Calls `respond` with the limits of a request, and charges the job. The outer error ends the job: a
@@ -352,10 +396,11 @@ mod tests {
     use std::cell::Cell;
 
     use palisade_protocol::job_files::encode_input;
-    use palisade_requests::{Request, RequestBody, Task};
+    use palisade_requests::{Request, RequestBody, Row, Task};
+    use proptest::prelude::*;
 
     use super::*;
-    use crate::conformance::text_model;
+    use crate::conformance::{deciding_model, text_model};
     use crate::{LoadRequest, load};
 
     thread_local!(static READINGS: Cell<&'static [u64]> = const { Cell::new(&[]) });
@@ -394,6 +439,61 @@ mod tests {
                 run_with(readings),
                 RunnerResult::Declined { reason: DeclineReason::CpuLimit }
             );
+        }
+    }
+
+    /// A row of [`deciding_model`], with the thousandths that it gets of the fuel and the memory that suffice.
+    fn random_row() -> impl Strategy<Value = (String, [u64; 2])> {
+        let home = prop::sample::select(&["own", "rent", "other", "own", "rent", "unknown"][..]);
+        let row =
+            (18..60, home, any::<bool>(), 0..20).prop_map(
+                |(age, home, known, order)| match order {
+                    0 => format!(r#"{{"home":"{home}","age":{age},"known":{known}}}"#),
+                    _ => format!(r#"{{"age":{age},"home":"{home}","known":{known}}}"#),
+                },
+            );
+        let share = || prop_oneof![60 => Just(1_000), 1 => 0..1_000_u64];
+        (row, [share(), share()])
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn a_job_has_the_same_report_however_its_rows_are_stacked(
+            rows in prop::collection::vec(random_row(), 1..200),
+            has_reasons: bool,
+        ) {
+            let (mut manifest, file) = deciding_model(Task::Table).unwrap();
+            let mut card = Card::from_bytes(&manifest.card).unwrap();
+            card.table.as_mut().unwrap().baseline.take_if(|_| !has_reasons);
+            manifest.card = card.to_bytes();
+            let parts = load::load(&LoadRequest::of(&manifest), &mut &file[..]).unwrap().unwrap();
+            let matrix = palisade_onnx::Tensor::new([2, 3], vec![0.0; 6]).unwrap();
+            assert!(parts.graph.run_stack(matrix).is_some());
+
+            let encoded = rows.iter().map(|(row, [fuel, memory])| {
+                let request = Request::from(serde_json::from_str::<Row>(row).unwrap());
+                let limits = RequestLimits {
+                    fuel: Fuel(request.fuel(&card, &[]).0 * fuel / 1_000),
+                    memory_bytes: 32 * memory,
+                    response_bytes: 2_048,
+                };
+                (limits, request.to_bytes())
+            });
+            let encoded = Vec::from_iter(encoded);
+            let records = encoded.iter().map(|(limits, bytes)| RequestRecord { limits: *limits, bytes });
+            let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &Vec::from_iter(records)).unwrap();
+            let limits = JobLimits { fuel: Fuel(1 << 39), output_bytes: 1 << 20, memory_bytes: 1 << 30 };
+            let request = RunRequest::local(&manifest, &bundle, limits);
+            let [alone, stacked @ ..] = [1, 2, 7, STACK_ROWS_MAX].map(|stack_rows_max| {
+                let model = load::open(GraphForm::Model(&parts.graph, 0), &parts.text).unwrap();
+                run_in_stacks(&request, Ok(model), &bundle, None, stack_rows_max)
+            });
+            assert!(matches!(alone.result, RunnerResult::Completed { .. }));
+            for report in stacked {
+                assert_eq!(report, alone);
+            }
         }
     }
 }

@@ -12,7 +12,9 @@ use palisade_text::Text;
 
 use crate::context::{RequestContext, RequestFailure, TextModel};
 use crate::encoder::Encoder;
-use crate::{generation, table, tensor};
+use crate::row_runs::RowRuns;
+use crate::table::TableModel;
+use crate::{generation, tensor};
 
 /// Memory for parsing a byte of JSON. The parser buffers all values twice, and a list takes two bytes.
 const JSON_BYTE_MEMORY: u64 = 256;
@@ -23,28 +25,34 @@ const PLAIN_DEPTH: u32 = 4;
 /// Fuel for comparing two names of outputs.
 const NAME_FUEL: u64 = 20;
 
-/// The bytes of the answer to an encoded request.
+/// The parts of a model besides its graph.
+pub(crate) struct Description<'a> {
+    pub(crate) manifest: &'a ModelManifest,
+    pub(crate) card: Option<&'a Card>,
+    pub(crate) text: Option<&'a Text<'a>>,
+    pub(crate) table: Option<&'a TableModel<'a>>,
+}
+
+/// The bytes of the answer to an encoded request. `coded` is what the table's reader has made of it.
 pub(crate) fn respond(
     context: &mut RequestContext<'_>,
-    manifest: &ModelManifest,
-    card: Option<&Card>,
-    text: Option<&Text<'_>>,
+    model: &Description<'_>,
+    runs: &mut RowRuns<'_>,
     bytes: &[u8],
+    coded: Option<&CodedRow>,
 ) -> Result<Vec<u8>, RequestFailure> {
+    let &Description { manifest, card, text, table } = model;
     // Longer JSON is not parsed.
     let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
     // Parsing has no meter of its own, so its fuel and memory are taken before it begins.
     context.charge(json as u64 * JSON_BYTE_FUEL)?;
-    context.charge(count_nested(&bytes[..json]) * NESTED_FUEL)?;
+    let nested = if coded.is_some() { 0 } else { count_nested(&bytes[..json]) };
+    context.charge(nested * NESTED_FUEL)?;
     context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
     context.require_memory(bytes.len() as u64)?;
-    let columns = card.and_then(|card| card.table.as_ref());
-    let policy = card.and_then(|card| card.policy.as_ref());
-    if let Some(table) = columns
-        && let Some(CodedRow { numbers, reference }) = CodedRow::read(table, bytes)
-    {
+    if let Some((table, CodedRow { numbers, reference })) = table.zip(coded) {
         charge_padding(context, card, reference.as_deref(), json)?;
-        let response = table::respond(context, table, policy, &numbers)?;
+        let response = table.respond(context, runs, numbers)?;
         return encode_answer(context, card, &response);
     }
     let request = Request::from_bytes(bytes)
@@ -60,9 +68,9 @@ pub(crate) fn respond(
         return tensor::respond(context, tensors, &outputs, model_task);
     }
     charge_padding(context, card, request.reference.as_deref(), json)?;
-    let response = match (&request.body, columns, card.zip(text)) {
+    let response = match (&request.body, table, card.zip(text)) {
         (RequestBody::Table { row }, Some(table), _) => {
-            table::respond(context, table, policy, &table.encode(row)?)?
+            table.respond(context, runs, &table.table.encode(row)?)?
         }
         (_, _, Some((card, text))) => catching_panics(context, TextModel { card, text }, &request)?,
         _ => return Err(RequestError::WrongTask { model_task }.into()),
