@@ -234,7 +234,8 @@ pub fn inclusion_path<E>(
 /// A whole tree in memory, which gives many paths without hashing its leaves again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MerkleTree {
-    /// The roots of the complete subtrees of each level.
+    /// The roots of the subtrees of each level. The last one may be incomplete, and is then the node below it,
+    /// or joins two. So a path needs no hashing.
     levels: Vec<Vec<Digest>>,
 }
 
@@ -243,8 +244,9 @@ impl MerkleTree {
     #[must_use]
     pub fn new(leaves: Vec<Digest>) -> Self {
         let levels = std::iter::successors(Some(leaves), |below| {
-            let pairs = below.as_chunks().0.iter();
-            (below.len() > 1).then(|| pairs.map(|[left, right]| node_hash(left, right)).collect())
+            let (pairs, last) = below.as_chunks();
+            let joined = pairs.iter().map(|[left, right]| node_hash(left, right));
+            (below.len() > 1).then(|| joined.chain(last.iter().copied()).collect())
         });
         Self { levels: levels.collect() }
     }
@@ -259,7 +261,8 @@ impl MerkleTree {
     #[must_use]
     pub fn get(&self, subtree: Subtree) -> Option<Digest> {
         let level = self.levels.get(usize::try_from(subtree.level).ok()?)?;
-        level.get(usize::try_from(subtree.index).ok()?).copied()
+        let is_complete = subtree.index < self.size().checked_shr(subtree.level)?;
+        level.get(usize::try_from(subtree.index).ok()?).copied().filter(|_| is_complete)
     }
 
     #[must_use]
@@ -273,7 +276,13 @@ impl MerkleTree {
     #[must_use]
     pub fn path(&self, index: u64) -> Option<Vec<Digest>> {
         self.get(Subtree::leaf(index))?;
-        inclusion_path(index, self.size(), |subtree| self.get(subtree).ok_or(())).ok()
+        let mut position = usize::try_from(index).ok()?;
+        let mut path = Vec::with_capacity(self.levels.len());
+        for level in &self.levels {
+            path.extend(level.get(position ^ 1));
+            position /= 2;
+        }
+        Some(path)
     }
 }
 

@@ -147,11 +147,16 @@ impl Wire for Vec<u8> {
     type Json = String;
 
     fn to_json(&self) -> String {
-        hex::encode(self)
+        // The input of a job can be long, and the forms for slices are several times as fast.
+        let mut digits = vec![0; 2 * self.len()];
+        hex::encode_to_slice(self, &mut digits).expect("a byte has two digits");
+        String::from_utf8(digits).expect("digits are ASCII")
     }
 
     fn from_json(text: String) -> Result<Self, String> {
-        hex::decode(text).map_err(|_| "expected pairs of hexadecimal digits".to_owned())
+        let mut bytes = vec![0; text.len() / 2];
+        let decoded = hex::decode_to_slice(text, &mut bytes);
+        decoded.map(|()| bytes).map_err(|_| "expected pairs of hexadecimal digits".to_owned())
     }
 }
 
