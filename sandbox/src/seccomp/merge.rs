@@ -9,8 +9,10 @@
 //! architecture -> number -> binary search over ranges -> one action
 //!                                                     \-> filter that checks the arguments
 //! ```
-//! The `seccompiler` crate generates the separate filters. This module evaluates them for every
-//! system call number, and combines their decisions as the kernel does for stacked filters.
+//! The `seccompiler` crate generates the separate filters. This module evaluates them for each
+//! range of system call numbers, and combines their decisions as the kernel does for stacked filters.
+
+use std::collections::BTreeSet;
 
 use seccompiler::{BpfProgram, sock_filter};
 
@@ -50,7 +52,10 @@ pub(crate) fn merge(parts: &ProfileParts<'_>) -> Result<BpfProgram, String> {
     let foreign_action = combined_action(parts, !ARCHITECTURE, 0)?;
     // Each entry holds the first number of a range of system calls with the same verdict.
     let mut ranges: Vec<(u32, SyscallVerdict)> = Vec::new();
-    for number in 0..=NUMBERS_END {
+    // A verdict can change only at a number that some filter compares with, or at the next.
+    let constants = parts.stacked.iter().copied().flatten().map(|instruction| instruction.k);
+    let numbers = constants.filter(|it| *it < NUMBERS_END).flat_map(|it| [it, it + 1]);
+    for number in BTreeSet::from_iter(numbers.chain([0, NUMBERS_END])) {
         let verdict = syscall_verdict(parts, number)?;
         if ranges.last().map(|(_, last)| *last) != Some(verdict) {
             ranges.push((number, verdict));
