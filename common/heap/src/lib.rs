@@ -16,10 +16,16 @@
 const ARENAS: i32 = 1;
 /// A gateway's listener, jobs and database all allocate for each row, and would wait for one arena's lock.
 const GATEWAY_ARENAS: i32 = 4;
-/// Minimum size of buffers that get a memory mapping of their own, which is unmapped when freed.
-const MAPPED_BYTES_MIN: i32 = 128 << 10;
+/// Minimum size of buffers that get a memory mapping of their own, which is unmapped when freed. The chunks
+/// of files, with 256 KiB, stay below it: mapping one would take longer than sending it.
+const MAPPED_BYTES_MIN: i32 = 768 << 10;
 /// Maximum unused bytes at the top of the heap; more are returned to the system.
-const UNUSED_TOP_BYTES_MAX: i32 = 256 << 10;
+const UNUSED_TOP_BYTES_MAX: i32 = 2 << 20;
+
+/// The files of a job of rows stay below this. A gateway copies them several times, and the kernel would take
+/// longer to map and clear each copy than the gateway takes to fill it.
+const GATEWAY_MAPPED_BYTES_MIN: i32 = 4 << 20;
+const GATEWAY_UNUSED_TOP_BYTES_MAX: i32 = 8 << 20;
 
 /// The mmap threshold of a runner: the highest value that glibc accepts.
 const RUNNER_MAPPED_BYTES_MIN: i32 = 32 << 20;
@@ -31,23 +37,24 @@ const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 ///
 /// Returns whether the allocator accepted every option.
 pub fn keep_small() -> bool {
-    keep_small_with(ARENAS)
+    keep_small_with(ARENAS, MAPPED_BYTES_MIN, UNUSED_TOP_BYTES_MAX)
 }
 
-/// As [`keep_small`], with a few arenas, so that the threads of a gateway can allocate at the same time.
+/// As [`keep_small`], with a few arenas, so that the threads of a gateway can allocate at the same time, and with
+/// room to reuse the buffers of its jobs.
 pub fn keep_gateway_small() -> bool {
-    keep_small_with(GATEWAY_ARENAS)
+    keep_small_with(GATEWAY_ARENAS, GATEWAY_MAPPED_BYTES_MIN, GATEWAY_UNUSED_TOP_BYTES_MAX)
 }
 
 #[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
-fn keep_small_with(arenas: i32) -> bool {
+fn keep_small_with(arenas: i32, mapped_bytes_min: i32, unused_top_bytes_max: i32) -> bool {
     #[cfg(not(target_env = "gnu"))]
     return false;
     #[cfg(target_env = "gnu")]
     set_options(&[
         (libc::M_ARENA_MAX, arenas),
-        (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
-        (libc::M_TRIM_THRESHOLD, UNUSED_TOP_BYTES_MAX),
+        (libc::M_MMAP_THRESHOLD, mapped_bytes_min),
+        (libc::M_TRIM_THRESHOLD, unused_top_bytes_max),
     ])
 }
 
