@@ -189,13 +189,16 @@ impl ModelHandle {
             self.check_outputs(outputs)?;
         }
         request.check(&self.manifest, card).map_err(|refusal| refused(refusal.message))?;
-        let bytes = request.to_bytes();
         // The check has seen each value of a row.
-        if matches!(request.body, RequestBody::Table { .. }) && bytes.len() <= JSON_BYTES_MAX {
+        if matches!(request.body, RequestBody::Table { .. })
+            && request.encoded_len() <= JSON_BYTES_MAX
+        {
             return Ok(());
         }
         // This finds too much JSON, numbers that are not finite, and elements that do not match a shape.
-        Request::from_bytes(&bytes).map(drop).map_err(|error| refused(error.to_string()))
+        Request::from_bytes(&request.to_bytes())
+            .map(drop)
+            .map_err(|error| refused(error.to_string()))
     }
 
     /// Downloads the manifest of a stored or registered model, and verifies it against the root. There is no search

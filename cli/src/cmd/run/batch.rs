@@ -115,7 +115,7 @@ pub(super) fn batches<'a>(
             let Some(row) = rows.next().transpose()? else { break };
             // Tensors come from the arguments, and share one trial run.
             let counted = row.as_ref().ok().filter(|(it, _)| it.body.task() != Task::Tensors);
-            bytes += counted.map_or(0, |(request, _)| request.to_bytes().len());
+            bytes += counted.map_or(0, |(request, _)| request.encoded_len());
             batch.push(row);
         }
         start += batch.len();

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::job::JobSecret;
@@ -79,19 +80,23 @@ impl ModelHandle {
         let card = text_card(self, requests);
         let mut parts = Vec::new();
         let fuel = SPLIT_FUEL.min(request_fuel_max(card.as_ref(), params));
+        let needs = Need::estimate_all(requests, card.as_ref());
         while !requests.is_empty() {
-            let needs =
-                requests.iter().map(|request| (request, Need::estimate(request, card.as_ref())));
+            let left = requests.iter().zip(needs[needs.len() - requests.len()..].iter().copied());
             // A request that fits no job gets a part of its own, so the loop always advances.
-            parts.extend(
-                requests.split_off(..count_fitting(needs, card.as_ref(), fuel, params).max(1)),
-            );
+            let count = count_fitting(left, card.as_ref(), fuel, params).max(1);
+            parts.extend(requests.split_off(..count));
         }
         parts
     }
 }
 
 impl Need {
+    fn estimate_all(requests: &[Request], card: Option<&Card>) -> Vec<Self> {
+        let alike = requests.chunk_by(Request::has_limits_of);
+        alike.flat_map(|alike| repeat_n(Self::estimate(&alike[0], card), alike.len())).collect()
+    }
+
     fn estimate(request: &Request, card: Option<&Card>) -> Self {
         let (fuel, response_bytes) = card.map_or((Fuel(1), RESPONSE_BYTES_MIN), |card| {
             let tokens = request.estimate_tokens(card);
@@ -152,7 +157,7 @@ impl<'a> Batch<'a> {
             model: order.model,
             positions: (0..order.requests.len()).collect(),
             requests: order.requests.into(),
-            needs: order.requests.iter().map(|one| Need::estimate(one, card.as_ref())).collect(),
+            needs: Need::estimate_all(order.requests, card.as_ref()),
             input_bytes: input_bytes(order.requests, card.as_ref()),
             card,
             is_resubmission: false,
@@ -309,5 +314,5 @@ fn input_bytes(requests: &[Request], card: Option<&Card>) -> u64 {
 /// What a request adds to the input, with the padding that hides the values of a row.
 fn request_bytes(request: &Request, card: Option<&Card>) -> u64 {
     let padded = card.map_or(0, |card| request.padded_bytes(card));
-    padded.max(request.to_bytes().len() as u64)
+    padded.max(request.encoded_len() as u64)
 }

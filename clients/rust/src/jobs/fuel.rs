@@ -105,9 +105,10 @@ impl FuelPolicy {
                     .unwrap_or(u32::MAX)
                     .min(card.tokens_max)
             };
-            let fuel = batch.requests.iter().map(|request| {
-                let tokens: Vec<_> = request.estimate_tokens(card).into_iter().map(scale).collect();
-                request.fuel(card, &tokens)
+            let fuel = batch.requests.chunk_by(Request::has_limits_of).map(|alike| {
+                let tokens: Vec<_> =
+                    alike[0].estimate_tokens(card).into_iter().map(scale).collect();
+                Fuel(alike[0].fuel(card, &tokens).0.saturating_mul(alike.len() as u64))
             });
             fuel.fold(batch.setup(), Fuel::saturating_add)
         };
