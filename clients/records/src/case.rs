@@ -8,7 +8,7 @@ use palisade_clock::timestamp::parse_date;
 use palisade_proof::CaseName;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::units::TimeMs;
-use palisade_requests::{Json, Prompt, Request, RequestBody};
+use palisade_requests::{Prompt, Request, RequestBody};
 
 use crate::DAY_MS;
 
@@ -80,18 +80,22 @@ fn fingerprint(body: &RequestBody) -> Digest {
     let RequestBody::Table { row } = body else {
         return sha256(&Request { body: body.clone(), reference: None }.to_bytes());
     };
-    let columns = Vec::from_iter(row.sorted().map(|(name, value)| (name, whole(value))));
-    sha256(&serde_json::to_vec(&columns).expect("all keys are strings"))
-}
-
-/// Writes 3.0 as 3. The graph can tell -0.0 from 0, so that stays.
-#[expect(clippy::cast_possible_truncation, reason = "the result is compared with the float")]
-fn whole(value: &Json) -> Json {
-    let is_whole = |float: &f64| {
-        float.abs() < EXACT_INTEGER_LIMIT && (*float as i64 as f64).to_bits() == float.to_bits()
-    };
-    let integer = value.as_f64().filter(is_whole).map(|float| float as i64);
-    integer.map_or_else(|| value.clone(), |integer| Json::Number(integer.into()))
+    // Writing the numbers as text would take several times as long as hashing them.
+    let mut bytes = Vec::with_capacity(32 * row.len());
+    for (name, value) in row.sorted() {
+        bytes.extend_from_slice(name.as_bytes());
+        // UTF-8 has neither of these bytes, so no two rows give the same.
+        if let Some(float) = value.as_f64().filter(|float| float.abs() < EXACT_INTEGER_LIMIT) {
+            // 3.0 has the bits of 3. The graph can tell -0.0 from 0, and so do the bits.
+            bytes.push(0xfe);
+            bytes.extend(float.to_le_bytes());
+        } else {
+            bytes.push(0xff);
+            serde_json::to_writer(&mut bytes, value).expect("all keys are strings");
+            bytes.push(0xff);
+        }
+    }
+    sha256(&bytes)
 }
 
 #[cfg(test)]

@@ -170,7 +170,8 @@ pub(crate) fn reference_of(request: &[u8]) -> Option<String> {
         reference: Option<String>,
     }
     let json = request.get(..Request::json_len(request))?;
-    serde_json::from_slice::<Labelled>(json).ok()?.reference
+    Request::reference_of_row(json)
+        .or_else(|| serde_json::from_slice::<Labelled>(json).ok()?.reference)
 }
 
 /// Reads a column of `private`.
