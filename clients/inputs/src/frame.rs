@@ -1,6 +1,5 @@
 //! [`Frame`]: rows that arrive column by column, as a data frame has them.
 
-use serde_json::Number;
 use serde_json::value::RawValue;
 
 use crate::record::Kind;
@@ -54,8 +53,8 @@ impl<'a> Frame<'a> {
                 FrameColumn::Json(cells) => json::push_value(values, cells[at])?,
                 FrameColumn::Numbers(cells) => {
                     let float = f64::from_le_bytes(cells[at]);
-                    match numbers::of_float(float).as_ref().map(Number::to_string) {
-                        Some(digits) => values.push(Kind::Number, &digits),
+                    match numbers::of_float(float) {
+                        Some(number) => values.push_number(&number),
                         None if float.is_nan() => values.push(Kind::Null, ""),
                         None => values.push(Kind::NoValue, "infinity"),
                     }

@@ -66,7 +66,7 @@ impl<'a> FromIterator<(&'a str, &'a Json)> for NamedValues {
                 Json::Bool(truth) => row.values.push(Kind::Boolean, &truth.to_string()),
                 Json::Object(_) => row.values.push(Kind::NoValue, AN_OBJECT),
                 Json::Array(_) => row.values.push(Kind::NoValue, A_LIST),
-                Json::Number(number) => row.values.push(Kind::Number, &number.to_string()),
+                Json::Number(number) => row.values.push_number(number),
             }
         }
         row

@@ -22,7 +22,11 @@ impl Readings {
         if let Ok(whole) = text.parse::<i64>() {
             return Self { point: Some(whole.into()), comma: Some(whole.into()) };
         }
-        Self { point: read(text, DecimalMark::Point), comma: read(text, DecimalMark::Comma) }
+        // A point between thousands has three digits after it.
+        let ends_in_fraction =
+            text.rsplit_once('.').is_some_and(|(_, end)| end.len() != 3 && is_digits(end));
+        let comma = if ends_in_fraction { None } else { read(text, DecimalMark::Comma) };
+        Self { point: read(text, DecimalMark::Point), comma }
     }
 
     /// The mark that the writer of this number must have used.
@@ -52,9 +56,10 @@ pub(crate) fn plain(text: &str) -> Option<Number> {
 
 /// A whole number loses its point. `None` unless it is finite.
 pub(crate) fn of_float(number: f64) -> Option<Number> {
-    if number.fract() == 0.0 && number.abs() < WHOLE_MAX {
-        #[expect(clippy::cast_possible_truncation, reason = "it is whole and in range")]
-        return Some((number as i64).into());
+    #[expect(clippy::cast_possible_truncation, reason = "it is compared with the float")]
+    let whole = number as i64;
+    if whole as f64 == number && number.abs() < WHOLE_MAX {
+        return Some(whole.into());
     }
     Number::from_f64(number)
 }

@@ -1,5 +1,7 @@
 //! [`Reader`]: the checks that every row passes, wherever it comes from.
 
+use std::sync::Arc;
+
 use palisade_requests::{Card, RequestBody, Task};
 
 use crate::json::{self, NamedValues};
@@ -13,13 +15,14 @@ use crate::{Case, Cases, Cause, Damage, Format, Input, Options, References, Refu
 /// An object that has a text and one of these is a request whose `task` was forgotten.
 const REQUEST_MEMBERS: [&str; 4] = ["pair", "truncate", "aggregation", "max_tokens"];
 
-/// Checks the cases of one batch for one model. Make a new one to read the batch again.
-#[derive(Debug)]
+/// Checks the cases of one batch for one model. Make a new one to read the batch again, or clone one
+/// that has read nothing, which takes less time.
+#[derive(Clone, Debug)]
 pub struct Reader {
     pub(crate) options: Options,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: Arc<Wanted>,
     /// `None` for a model of texts.
-    pub(crate) columns: Option<Columns>,
+    pub(crate) columns: Option<Arc<Columns>>,
     pub(crate) references: SeenReferences,
     /// The names of the last object and their meaning, because most objects of a batch have the same.
     last_layout: Option<(Record, Layout)>,
@@ -33,8 +36,8 @@ impl Reader {
             _ => SeenReferences::default(),
         };
         Self {
-            wanted: Wanted::new(card.table.as_ref(), &options),
-            columns: card.table.as_ref().map(Columns::new),
+            wanted: Wanted::new(card.table.as_ref(), &options).into(),
+            columns: card.table.as_ref().map(|table| Columns::new(table).into()),
             references,
             options,
             last_layout: None,

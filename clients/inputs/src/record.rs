@@ -1,5 +1,9 @@
 //! [`Record`]: the cells of one row, in the same form for every format.
 
+use std::fmt::Write as _;
+
+use serde_json::Number;
+
 use crate::Cause;
 
 /// What the format says about a cell.
@@ -61,6 +65,11 @@ impl Record {
     pub(crate) fn push(&mut self, kind: Kind, text: &str) {
         self.append(text);
         self.ends.push((kind, self.texts.len()));
+    }
+
+    pub(crate) fn push_number(&mut self, number: &Number) {
+        write!(self.texts, "{number}").expect("a string takes any text");
+        self.push(Kind::Number, "");
     }
 
     /// Replaces the text of the last cell by a part of it.

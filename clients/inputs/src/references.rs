@@ -41,7 +41,7 @@ pub(crate) fn merge(own: Option<String>, given: Option<&str>) -> Result<Option<S
 }
 
 /// Holds a batch to the rule that each case has a reference of its own, or that none has any.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SeenReferences {
     is_required: bool,
     first_line_without: Option<u64>,

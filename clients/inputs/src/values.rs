@@ -1,4 +1,4 @@
-//! What a cell means in its column. Whether the model takes that is up to [`Table::encode_value`].
+//! What a cell means in its column. Whether the model takes that is up to [`Column::encode_within`].
 
 use std::sync::OnceLock;
 
@@ -54,12 +54,11 @@ impl Columns {
     ) -> Result<Row, Cause> {
         let mut values = Vec::with_capacity(self.empty_row.len());
         // A card that has a column twice, which validators refuse, has fewer names than inputs.
-        for (index, position) in (0..self.empty_row.len()).zip(&layout.inputs) {
+        let columns = self.table.columns_with_ranges().zip(&layout.inputs);
+        for (index, ((column, range), position)) in columns.take(self.empty_row.len()).enumerate() {
             let value = self.value(index, record.cell(*position), notation)?;
-            self.table.encode_value(index, &value).map_err(|refusal| Cause::Value {
-                column: self.table.columns[index].name.clone(),
-                refusal,
-            })?;
+            let refused = |refusal| Cause::Value { column: column.name.clone(), refusal };
+            column.encode_within(range, &value).map_err(refused)?;
             values.push(value);
         }
         Ok(self.empty_row.with_values(values))

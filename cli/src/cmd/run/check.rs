@@ -176,8 +176,9 @@ impl CheckedInput<'_> {
     /// Applies the rules that the reader does not know.
     fn complete(&self, mut request: Request, file: Option<&InputFile>, line: u64) -> Result<Row> {
         references::assign(&mut request, self.requests.args.reference.as_deref())?;
+        let is_checked = self.rows > 0;
         // This comes before the date, so that a batch can resume after midnight.
-        let case = Case::of(&request);
+        let case = is_checked.then(|| Case::of(&request)).flatten();
         let chat = self.card.as_ref().and_then(|card| card.chat.as_ref());
         if let RequestBody::Generation(generation) = &mut request.body
             && let Prompt::Chat(asked) = &mut generation.prompt
@@ -185,7 +186,7 @@ impl CheckedInput<'_> {
         {
             asked.date.get_or_insert_with(|| self.today.clone());
         }
-        let is_known_to_pass = self.rows > 0 && self.bad_rows == 0;
+        let is_known_to_pass = is_checked && self.bad_rows == 0;
         Ok(match (!is_known_to_pass).then(|| self.check_request(&request)) {
             None | Some(Ok(())) => Ok((request, case)),
             Some(Err(problem)) => Err(BadRow {
