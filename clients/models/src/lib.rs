@@ -43,5 +43,5 @@ pub use import::{
 };
 pub use recompute::StoredModels;
 pub use runnable::{check_runnable, read_runnable};
-pub use store::{ModelStore, NamedRoot};
+pub use store::{ModelStore, NamedRoot, WatchedName};
 pub use trial::trial_answer;

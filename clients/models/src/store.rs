@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Problem};
@@ -179,6 +180,14 @@ impl ModelStore {
         })
     }
 
+    /// As [`Self::root_of`] for a name, for a server that asks again and again. `None` if no model has it.
+    #[must_use]
+    pub fn watch(&self, name: &str) -> Option<WatchedName> {
+        // The name becomes part of a path, and a listing must never resolve to a local model.
+        Self::check_name(name).ok()?;
+        WatchedName::open(&self.name_file(name))
+    }
+
     /// Each root that a name stands for or has stood for. Records outlive an import, and are searched by it.
     #[must_use]
     pub fn roots_ever_named(&self, name: &str) -> Vec<Digest> {
@@ -212,9 +221,7 @@ impl ModelStore {
     }
 
     fn stored_root(&self, name: &str) -> Option<Digest> {
-        // The name becomes part of a path, and a listing must never resolve to a local model.
-        Self::check_name(name).ok()?;
-        fs::read_to_string(self.name_file(name)).ok()?.trim().parse().ok()
+        Some(self.watch(name)?.root)
     }
 
     /// The imported name that differs from this one by a slip of the keyboard, or by its owner.
@@ -273,6 +280,38 @@ impl ModelStore {
     }
 }
 
+/// The root that a name stood for when its file was opened.
+#[derive(Debug)]
+pub struct WatchedName {
+    pub root: Digest,
+    file: fs::File,
+    version: FileVersion,
+}
+
+/// Replacing or removing a file changes its number of links, and any other change its `ctime`.
+type FileVersion = (u64, i64, i64);
+
+impl WatchedName {
+    fn open(path: &Path) -> Option<Self> {
+        let file = fs::File::open(path).ok()?;
+        let version = version_of(&file)?;
+        let root = io::read_to_string(&file).ok()?.trim().parse().ok()?;
+        Some(Self { root, file, version })
+    }
+
+    /// Whether the name still stands for the root. Unlike opening the file again, this looks up no path.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        let (links, ..) = self.version;
+        links > 0 && version_of(&self.file) == Some(self.version)
+    }
+}
+
+fn version_of(file: &fs::File) -> Option<FileVersion> {
+    let metadata = file.metadata().ok()?;
+    Some((metadata.nlink(), metadata.ctime(), metadata.ctime_nsec()))
+}
+
 /// The entries of a folder that are named by a root.
 fn roots_in(dir: &Path) -> BTreeSet<Digest> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -319,6 +358,22 @@ mod tests {
     fn add(store: &ModelStore, name: &str, example: &str) -> Digest {
         store.add(name, stage(store, example)).unwrap();
         store.root_of(name).unwrap()
+    }
+
+    #[test]
+    fn a_watched_name_is_current_until_it_is_imported_again_or_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = ModelStore::at(dir.path());
+        let first = add(&store, "a", "demo/echo");
+        let watched = store.watch("a").unwrap();
+        add(&store, "b", "digits/digits");
+        assert_eq!((watched.root, watched.is_current()), (first, true));
+        let second = add(&store, "a", "digits/digits");
+        assert!(!watched.is_current());
+        let watched = store.watch("a").unwrap();
+        assert_eq!(watched.root, second);
+        store.remove("a").unwrap();
+        assert!(!watched.is_current() && store.watch("a").is_none());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! [`CaseChecker`]: checks the rows and references of one call, with the code that checks a file.
 
-use palisade_inputs::{Case, Cause, Input, NamedValues, Options, Reader, References};
+use palisade_inputs::{Case, Cause, Input, NamedValues, Reader};
 use palisade_requests::{Request, Task};
 
 use crate::apis::refused::RefusedItem;
@@ -23,8 +23,7 @@ pub(crate) fn may_share_reference(served: &ServedModel) -> bool {
 
 impl<'a> CaseChecker<'a> {
     pub(crate) fn new(served: &'a ServedModel, name: &'a (dyn Fn(usize) -> String + Sync)) -> Self {
-        let options = Options { references: References::Optional, ..Options::default() };
-        Self { served, reader: served.card.as_ref().map(|card| Reader::new(card, options)), name }
+        Self { served, reader: served.reader.clone(), name }
     }
 
     /// The request for a row of a table. `given` is the reference that the call has beside it.

@@ -90,24 +90,24 @@ pub(crate) async fn predict_rows(
     let requests = requests_of(http, &served, &references, rows, &place).await?;
     let name = |at, _: &str| place(at);
     let fields = Fields { name: &name, truncation: "" };
-    let answers = Call::begin(&gateway.payer, http, &served, body.store, fields)
-        .await?
-        .run(requests.clone())
-        .await?;
+    // Only reasons show the values of a row, and they need a baseline.
+    let explained = if table.baseline.is_some() { requests.clone() } else { Vec::new() };
+    drop(body.instances);
+    let call = Call::begin(&gateway.payer, http, &served, body.store, fields).await?;
+    let answers = call.run(requests).await?;
 
-    let predictions = answers.iter().zip(&requests).map(|(answer, request)| {
+    let predictions = answers.iter().enumerate().map(|(at, answer)| {
         let Response::Table { decision, reasons, labels, value } = &answer.response else {
             return Err(HttpRefusal::unexpected(answer.id));
         };
-        let RequestBody::Table { row } = &request.body else {
-            return Err(HttpRefusal::unexpected(answer.id));
+        let explain = |reason| match explained.get(at).map(|request| &request.body) {
+            Some(RequestBody::Table { row }) => Ok(RowReason::new(reason, row)),
+            _ => Err(HttpRefusal::unexpected(answer.id)),
         };
         let scores = labels.iter().map(|one| (one.label.as_str(), one.score));
         Ok(RowPrediction {
             decision: decision.as_ref().map(PolicyDecision::from),
-            reasons: reasons
-                .as_ref()
-                .map(|all| all.iter().map(|one| RowReason::new(one, row)).collect()),
+            reasons: reasons.as_ref().map(|all| all.iter().map(explain).collect()).transpose()?,
             id: answer.id.to_string(),
             earlier: answer.is_earlier,
             label: labels.first().filter(|_| decision.is_none()).map(|best| best.label.as_str()),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_models::ModelStore;
+use palisade_inputs::{Options, Reader, References};
+use palisade_models::{ModelStore, WatchedName};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::ListingName;
@@ -28,6 +29,8 @@ pub(crate) struct ServedModel {
     pub(crate) key: Digest,
     /// `None` for a model that takes only tensors.
     pub(crate) card: Option<Card>,
+    /// It has read nothing, and each call takes a clone. `None` without a card.
+    pub(crate) reader: Option<Reader>,
     /// Whether its fuel is measured on this machine. That is for imported models without a card.
     pub(crate) has_trials: bool,
 }
@@ -39,7 +42,10 @@ impl ServedModel {
             |name: &ListingName| sha256(&[&root.0, name.as_str().as_bytes()].concat());
         let key = model.listing.as_ref().map_or(root, with_listing);
         let card = model.card();
-        Self { has_trials: card.is_none() && !model.file.is_empty(), model, root, key, card }
+        let options = Options { references: References::Optional, ..Options::default() };
+        let reader = card.as_ref().map(|card| Reader::new(card, options));
+        let has_trials = card.is_none() && !model.file.is_empty();
+        Self { model, root, key, card, reader, has_trials }
     }
 
     fn entry(&self, name: &str) -> ModelAlias {
@@ -102,6 +108,8 @@ pub(crate) struct Catalog {
     awaited: BTreeMap<String, RemoteModel>,
     /// What each name of `--model` stands for.
     sources: BTreeMap<String, String>,
+    /// The imported name that was last asked for.
+    last_name: Mutex<Option<(String, WatchedName)>>,
     imported: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
@@ -118,6 +126,7 @@ impl Catalog {
             allowed: (!models.is_empty()).then(Vec::new),
             awaited: BTreeMap::new(),
             sources: BTreeMap::new(),
+            last_name: Mutex::default(),
             imported: Mutex::default(),
             added: Mutex::default(),
             listed: Mutex::default(),
@@ -244,15 +253,23 @@ impl Catalog {
         if let Some((own, awaited)) = asked {
             return Ok(self.load_remote(awaited).await.map_err(not_served)?.entry(own));
         }
-        // The usual case reads one small file, and not the whole folder of names. It is read for each call,
-        // because an import may have given the name to another model.
+        // The usual case needs one small file, and not the whole folder of names.
         if self.allowed.is_none()
             && remote.is_none()
-            && let Ok(root) = self.store.root_of(name)
+            && let Some(root) = self.imported_root(name)
         {
             return Ok(ModelAlias { name: name.to_owned(), root, listing: None });
         }
         self.find_in_list(name)
+    }
+
+    /// It asks the file system for each call, because an import may have given the name to another model.
+    fn imported_root(&self, name: &str) -> Option<Digest> {
+        let mut last = self.last_name.lock();
+        if !last.as_ref().is_some_and(|(known, watched)| known == name && watched.is_current()) {
+            *last = self.store.watch(name).map(|watched| (name.to_owned(), watched));
+        }
+        last.as_ref().map(|(_, watched)| watched.root)
     }
 
     fn find_in_list(&self, name: &str) -> Result<ModelAlias> {

@@ -305,8 +305,8 @@ impl RequestDispatcher {
                 _ => response,
             });
             let fault = request.fault.get().copied().flatten();
-            let histogram = &gateway.metrics.phase_seconds;
-            let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
+            let histograms = &gateway.metrics.phase_seconds;
+            let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histograms));
             // From here on the request holds only its response, until that is sent.
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
             let is_store_overruled = request.storage.get().is_some_and(|it| it.is_overruled());

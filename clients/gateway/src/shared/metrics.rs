@@ -6,7 +6,8 @@ use palisade_api::ErrorCode;
 use palisade_api::jobs::JobStatus;
 use palisade_api::phases::BUCKETS_SECONDS;
 use palisade_metrics::{
-    Error, Family, Gauge, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
+    Error, Family, Gauge, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Registry,
 };
 use palisade_requests::{RequestError, Response};
 use palisade_sdk::OrderResult;
@@ -105,7 +106,8 @@ pub(crate) struct Metrics {
     in_flight: IntGauge,
     pub(crate) balance: Gauge,
     job_requests: IntCounterVec,
-    pub(crate) phase_seconds: HistogramVec,
+    /// In the order of [`OrderTiming::names`].
+    pub(crate) phase_seconds: Vec<Histogram>,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
     pub(crate) earlier_answers: IntCounter,
@@ -136,6 +138,7 @@ impl Metrics {
             "Balance of the paying account as a node reports it, or NaN until one has.",
         )?;
         balance.set(f64::NAN);
+        let phases = OrderTiming::names();
         let job_requests = registry.counters(
             "palisade_gateway_job_requests_total",
             "Rows, texts and other requests inside jobs, with the error code of those that failed.",
@@ -162,8 +165,8 @@ impl Metrics {
                 "palisade_gateway_phase_seconds",
                 "Time that a request with a job spent in each phase.",
                 &BUCKETS_SECONDS,
-                &[("phase", &OrderTiming::names())],
-            )?,
+                &[("phase", &phases)],
+            ).map(|all| phases.iter().map(|name| all.with_label_values(&[name])).collect())?,
             signed: registry.counter(
                 "palisade_gateway_jobs_signed_total",
                 "Job transactions that the gateway has signed.",

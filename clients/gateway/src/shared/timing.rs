@@ -2,14 +2,16 @@
 //!
 //! To the phases of a job it adds three that only the gateway sees (docs/run/production.md).
 
+use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use palisade_api::phases::{Phases, seconds};
-use palisade_metrics::HistogramVec;
+use palisade_metrics::Histogram;
 use palisade_sdk::{ProvenJob, SubmittedJob};
 
 /// The header of <https://www.w3.org/TR/server-timing/>.
 pub(crate) const SERVER_TIMING: &str = "server-timing";
+const HEADER_BYTES: usize = 256;
 
 /// The time that the jobs of one order took, which run one after the other.
 #[derive(Clone, Default)]
@@ -70,14 +72,16 @@ impl OrderTiming {
         Self::default().phases(0).into_iter().map(|(name, _)| name).collect()
     }
 
-    /// Counts the phases of a request that took `total`, and returns the value of its header.
-    pub(crate) fn report(&self, total: Duration, histogram: &HistogramVec) -> String {
-        let mut entries = Vec::new();
-        for (name, ms) in self.phases(in_ms(total)) {
-            histogram.with_label_values(&[name]).observe(seconds(ms));
-            entries.push(format!("{name};dur={ms}"));
+    /// Counts the phases of a request that took `total`, and returns the value of its header. `histograms` are
+    /// in the order of [`Self::names`].
+    pub(crate) fn report(&self, total: Duration, histograms: &[Histogram]) -> String {
+        let mut header = String::with_capacity(HEADER_BYTES);
+        for ((name, ms), histogram) in self.phases(in_ms(total)).into_iter().zip(histograms) {
+            histogram.observe(seconds(ms));
+            let separator = if header.is_empty() { "" } else { ", " };
+            write!(header, "{separator}{name};dur={ms}").expect("a string takes any text");
         }
-        entries.join(", ")
+        header
     }
 
     fn phases(&self, total_ms: u64) -> Vec<(&'static str, u64)> {

@@ -13,7 +13,7 @@ use crate::shared::error::{HttpRefusal, Result};
 /// An array or object that is being read, and the place in it.
 enum Container<'a> {
     Array { index: usize },
-    Object { keys: BTreeSet<Cow<'a, str>>, key: Cow<'a, str> },
+    Object { keys: BTreeSet<Cow<'a, [u8]>>, key: Cow<'a, [u8]> },
 }
 
 /// It decodes no value, so it is cheap also for the elements of a tensor.
@@ -26,7 +26,9 @@ pub(super) fn check_unique_keys(json: &RawValue) -> Result<()> {
         match (byte, open.last_mut()) {
             (b'"', _) => last_string = take_string(&mut rest),
             (b'[', _) => open.push(Container::Array { index: 0 }),
-            (b'{', _) => open.push(Container::Object { keys: BTreeSet::new(), key: "".into() }),
+            (b'{', _) => {
+                open.push(Container::Object { keys: BTreeSet::new(), key: Cow::default() })
+            }
             (b']' | b'}', _) => drop(open.pop()),
             (b',', Some(Container::Array { index })) => *index += 1,
             (b':', Some(Container::Object { keys, key })) => {
@@ -49,19 +51,19 @@ pub(super) fn check_unique_keys(json: &RawValue) -> Result<()> {
     Ok(())
 }
 
-fn unescape(string: &[u8]) -> Cow<'_, str> {
-    let source = String::from_utf8_lossy(string);
-    if !source.contains('\\') {
-        return source;
+fn unescape(string: &[u8]) -> Cow<'_, [u8]> {
+    if !string.contains(&b'\\') {
+        return string.into();
     }
     // Half of a surrogate pair is no text, and is refused where it is decoded.
-    serde_json::from_str(&format!("\"{source}\"")).map_or(source, Cow::Owned)
+    let text = serde_json::from_slice::<String>(&[b"\"", string, b"\""].concat());
+    text.map_or(string.into(), |text| text.into_bytes().into())
 }
 
 fn path_of(open: &[Container<'_>]) -> String {
     open.iter().fold(String::new(), |path, container| match container {
         Container::Array { index } => join(&path, &format!("[{index}]")),
-        Container::Object { key, .. } => join(&path, key),
+        Container::Object { key, .. } => join(&path, &String::from_utf8_lossy(key)),
     })
 }
 
