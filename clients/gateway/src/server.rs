@@ -152,7 +152,7 @@ fn internal(error: io::Error) -> Problem {
 
 fn listen(socket: Socket, shared: Arc<RequestDispatcher>) -> io::Result<Server> {
     let connections = Connections::new(limits()?);
-    tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
+    tokio::spawn(reclaim_memory(connections.clone(), shared.memory.clone()));
     // Its one thread serves thousands of small requests a second. A second would mostly pass tasks back and forth.
     let listener = Listener::new(socket, connections);
     listener.start(Arc::new(move |http, body| Box::pin(shared.clone().handle(http, body))))
@@ -222,10 +222,11 @@ fn limits() -> io::Result<Limits> {
     })
 }
 
-/// While requests wait for memory, takes it from clients that send or read slowly.
-async fn close_stalled_transfers(connections: Connections, memory: Memory) {
+/// Returns idle memory to the system. While requests wait for some, takes it from clients that send or read slowly.
+async fn reclaim_memory(connections: Connections, memory: Memory) {
     loop {
         tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        memory.trim_if_idle();
         if memory.was_short_within(STALL_CHECK_INTERVAL) {
             connections.close_stalled(STALL_TIMEOUT);
         }

@@ -18,6 +18,8 @@ const LARGE_LEVEL: usize = 384 << 20;
 /// Handling a body takes several times its size, so bodies stop being read sooner.
 const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
 const LARGE_BODY_LEVEL: usize = 128 << 20;
+/// What a request up to this size frees is kept while others follow, because they will need as much.
+const REUSED_BYTES_MAX: usize = 64 << 20;
 /// How many handlers may wait for memory. The number of open requests is limited, and small ones
 /// must still be admitted.
 const WAITING_MAX: usize = 128;
@@ -34,6 +36,8 @@ struct MemoryUsage {
     waiting: usize,
     waiting_bytes: usize,
     last_shortage: Option<Instant>,
+    /// Whether the allocator may still have what a large request has freed.
+    is_untrimmed: bool,
 }
 
 /// The memory of one request, which is returned when this is dropped.
@@ -50,6 +54,16 @@ impl Memory {
 
     pub(crate) fn reserved(&self) -> usize {
         self.0.lock().reserved
+    }
+
+    /// Returns freed memory to the system, unless a large request is running.
+    pub(crate) fn trim_if_idle(&self) {
+        let mut budget = self.0.lock();
+        let is_due = budget.reserved <= SMALL_BYTES_MAX && std::mem::take(&mut budget.is_untrimmed);
+        drop(budget);
+        if is_due {
+            palisade_heap::trim();
+        }
     }
 
     /// Whether a request has lacked memory within this time.
@@ -137,12 +151,15 @@ impl Reservation {
 
     /// Replaces the estimates by what the request really holds.
     pub(crate) fn set(&self, bytes: usize) {
-        // The allocator keeps freed memory. It is returned to the system before the budget offers it to
-        // another request.
-        if self.bytes.load(Relaxed) > bytes + SMALL_BYTES_MAX {
+        // The allocator keeps freed memory. If that is much, or scarce, it is returned to the system before
+        // the budget offers it to another request.
+        let freed = self.bytes.load(Relaxed).saturating_sub(bytes);
+        let is_needed = || freed > REUSED_BYTES_MAX || self.memory.was_short_within(WAIT_MAX);
+        if freed > SMALL_BYTES_MAX && is_needed() {
             palisade_heap::trim();
         }
         let mut budget = self.memory.0.lock();
+        budget.is_untrimmed |= freed > SMALL_BYTES_MAX;
         budget.reserved = budget.reserved + bytes - self.bytes.swap(bytes, Relaxed);
     }
 }
