@@ -4,7 +4,7 @@
 //! attempt: takes its turn among equal requests
 //!    -> call: origin and earlier say what the database has of it
 //!    -> cases: requests with references take the answers that other calls have recorded
-//!    -> queue: small calls for one model share a job
+//!    -> queue: calls for one model share a job
 //!    -> order: the SDK commits the job with its claims, sends it, and records its responses
 //! ```
 //! All state that must outlive the process is in the database. Begin with [`call`].

@@ -413,7 +413,7 @@ impl<'a> Call<'a> {
             && self.terms.fuel_limit.is_none()
             && progress.finished.iter().all(Option::is_none);
         if let Some(card) = self.served.card.as_ref().filter(|_| may_share)
-            && let Some(size) = BatchSize::if_small(card, &share.selected(), &params)
+            && let Some(size) = BatchSize::if_shared(card, &share.selected(), &params)
         {
             let outcome = payer.queues.run(self.payer, self.served, share, size).await;
             return self.note_timing(outcome);
@@ -514,9 +514,9 @@ impl<'a> Call<'a> {
             let served = self.served.clone();
             let share = share.clone();
             let split = move || {
+                let params = payer.client.params().map_err(|problem| payer.explain(problem))?;
                 let requests = share.selected();
-                let parts = payer.client.split(&served.model, &requests);
-                let parts = parts.map_err(|problem| payer.explain(problem))?;
+                let parts = served.model.split(&requests, &params);
                 Ok::<_, HttpRefusal>(parts.iter().map(|part| part.len()).collect())
             };
             blocking::on_nodes(split).await??

@@ -5,11 +5,13 @@
 //! previous one. So a lone call starts at once, and under load a few jobs of similar size replace many small ones.
 
 use std::collections::{BTreeMap, HashSet};
+use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
+use palisade_protocol::job_files::{RESPONSE_BYTES_MIN, input_len, output_len};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_records::RecordId;
@@ -36,16 +38,43 @@ const GATHERING_TIME_MAX: Duration = Duration::from_millis(150);
 const BURST_GAP: Duration = Duration::from_millis(8);
 /// Fewer requests are no burst. Calls that trickle in would otherwise each pay for a job of their own.
 const BURST_REQUESTS_MIN: usize = 32;
-/// The most requests in a shared job. Its fixed cost is small beside so many, and all of its callers wait until
-/// the last of its records is written.
-const REQUESTS_MAX: usize = 256;
-const INPUT_BYTES_MAX: usize = 1 << 20;
+/// The most that a job of [long lists](CallKind::ManyRows) may take, which is about a second. More work is better
+/// divided among the validators.
+const MANY_ROWS_FUEL_MAX: Fuel = Fuel(1_000_000_000);
 /// The eighths of a short job's work that the requests of a shared job may take. The rest is left for fetching
 /// the input.
 const FUEL_EIGHTHS: u64 = 7;
 
 #[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<Digest, mpsc::UnboundedSender<(QueuedCall, BatchSize)>>>);
+pub(super) struct Queues(Mutex<BTreeMap<(Digest, CallKind), QueueSender>>);
+
+type QueueSender = mpsc::UnboundedSender<(QueuedCall, BatchSize)>;
+
+/// Only calls of one kind share a job, because all of its callers wait until the last of its records is written.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum CallKind {
+    #[default]
+    Small,
+    /// A row costs so little that even a thousand take no longer than their job itself.
+    ManyRows,
+}
+
+impl CallKind {
+    /// The fixed cost of a job is small beside so many.
+    const fn requests_max(self) -> usize {
+        match self {
+            Self::Small => 256,
+            Self::ManyRows => 4_096,
+        }
+    }
+
+    const fn input_bytes_max(self) -> usize {
+        match self {
+            Self::Small => 1 << 20,
+            Self::ManyRows => 2 << 20,
+        }
+    }
+}
 
 struct QueuedCall {
     served: Arc<ServedModel>,
@@ -107,6 +136,7 @@ impl Drop for RunningJob {
 /// What requests take of a job.
 #[derive(Clone, Copy, Default)]
 pub(super) struct BatchSize {
+    kind: CallKind,
     requests: usize,
     input_bytes: usize,
     fuel: Fuel,
@@ -116,25 +146,31 @@ pub(super) struct BatchSize {
 
 impl BatchSize {
     /// `None` unless these requests may share a job, and two such calls would fit into one.
-    pub(super) fn if_small(card: &Card, requests: &[Request], params: &Params) -> Option<Self> {
+    pub(super) fn if_shared(card: &Card, requests: &[Request], params: &Params) -> Option<Self> {
         // The fuel of tensors is not known beforehand, and the others would wait for a generated text.
         if requests.iter().any(|one| matches!(one.body.task(), Task::Tensors | Task::Generation)) {
             return None;
         }
-        let fuel = requests.iter().map(|one| one.fuel(card, &one.estimate_tokens(card)));
+        let fuel = requests.chunk_by(Request::has_limits_of).map(|alike| {
+            let each = alike[0].fuel(card, &alike[0].estimate_tokens(card));
+            Fuel(each.0.saturating_mul(alike.len() as u64))
+        });
         let bytes = |one: &Request| {
-            one.to_bytes().len().max(one.padded_bytes(card).try_into().unwrap_or(usize::MAX))
+            one.encoded_len().max(one.padded_bytes(card).try_into().unwrap_or(usize::MAX))
         };
-        let size = Self {
+        let small = Self {
+            kind: CallKind::Small,
             requests: requests.len(),
             input_bytes: requests.iter().map(bytes).fold(0, usize::saturating_add),
             fuel: fuel.fold(Fuel::ZERO, Fuel::saturating_add),
-            // A shared job is a short job.
+            // Small calls share a short job.
             fuel_max: Fuel(
                 (params.short_work_max.0 / 8 * FUEL_EIGHTHS).saturating_sub(card.fuel.setup),
             ),
         };
-        size.plus(size).map(|_| size)
+        let many_rows = Self { kind: CallKind::ManyRows, fuel_max: MANY_ROWS_FUEL_MAX, ..small };
+        let many_rows = takes_many_rows(card, requests.first()?, params).then_some(many_rows);
+        once(small).chain(many_rows).find(|size| size.plus(*size).is_some())
     }
 
     /// When these requests stop waiting for further ones, given when the first and the last have queued.
@@ -146,16 +182,31 @@ impl BatchSize {
     /// `None` if the two do not fit into one job.
     fn plus(self, other: Self) -> Option<Self> {
         let sum = Self {
+            kind: other.kind,
             requests: self.requests + other.requests,
             input_bytes: self.input_bytes.saturating_add(other.input_bytes),
             fuel: self.fuel.saturating_add(other.fuel),
             fuel_max: other.fuel_max,
         };
-        let fits = sum.requests <= REQUESTS_MAX
-            && sum.input_bytes <= INPUT_BYTES_MAX
+        let fits = sum.requests <= sum.kind.requests_max()
+            && sum.input_bytes <= sum.kind.input_bytes_max()
             && sum.fuel <= sum.fuel_max;
         fits.then_some(sum)
     }
+}
+
+/// Whether the chain allows the largest job of [`CallKind::ManyRows`] for this model, of which `row` is a request.
+fn takes_many_rows(card: &Card, row: &Request, params: &Params) -> bool {
+    let kind = CallKind::ManyRows;
+    let count = kind.requests_max();
+    let response_bytes = row.response_bytes(card, &[]).max(RESPONSE_BYTES_MIN);
+    let input_bytes =
+        input_len(count.try_into().unwrap_or(u32::MAX), kind.input_bytes_max() as u64);
+    card.task == Task::Table
+        && input_bytes <= params.input_bytes_max
+        && output_len(count, response_bytes * count as u64) <= params.output_bytes_max
+        // A limit is rounded up.
+        && MANY_ROWS_FUEL_MAX.0.saturating_add(card.fuel.setup) <= params.job_fuel_max.0 / 2
 }
 
 impl Queues {
@@ -179,7 +230,13 @@ impl Queues {
         let call = QueuedCall { served: served.clone(), share, reply };
         payer.metrics.calls_queued.inc();
         // The server admits a fixed number of requests, which bounds the queue.
-        drop(self.0.lock().entry(served.key).or_insert_with(start_task).send((call, size)));
+        drop(
+            self.0
+                .lock()
+                .entry((served.key, size.kind))
+                .or_insert_with(start_task)
+                .send((call, size)),
+        );
         outcome.await.unwrap_or_else(|error| task_ended(error).into())
     }
 }
@@ -325,8 +382,13 @@ mod tests {
     use super::*;
 
     /// Twenty such calls fill a job.
-    const SIZE: BatchSize =
-        BatchSize { requests: 1, input_bytes: 1, fuel: Fuel(1), fuel_max: Fuel(20) };
+    const SIZE: BatchSize = BatchSize {
+        kind: CallKind::Small,
+        requests: 1,
+        input_bytes: 1,
+        fuel: Fuel(1),
+        fuel_max: Fuel(20),
+    };
     /// How long a test watches a queue that must not send anything.
     const QUIET_TIME: Duration = GATHERING_TIME_MAX.saturating_mul(3);
 

@@ -83,6 +83,20 @@ def test_a_proof_from_the_largest_job_is_small_and_shows_no_other_row(share, rec
         assert f"case-{at:04}" in "".join(texts(report["settings"])) and warnings(report) == []
 
 
+def test_long_lists_of_rows_share_jobs_only_with_each_other(start, node):
+    def many(first):
+        numbers = range(first, first + 300)
+        return rows(*(ROW | {"age": at} for at in numbers), references=[f"many-{at}" for at in numbers])
+
+    shared = SharedJob(start("--api", node.url), node, rows(*[ROW] * 300), [many(0), many(300)])
+    small = Call(shared.gateway, rows(ROW))
+    answers = shared.answers()
+    ids = [one["id"] for answer in answers for one in answer.json()["predictions"]]
+    assert set(ids) == {f"{ids[0][:64]}-{index}" for index in range(600)}
+    assert [shared.gateway.proven(ids[at])[0]["reference"] for at in (0, 299, 300, 599)] == ["many-0", "many-299", "many-300", "many-599"]
+    assert job_of(small.answer())[:64] != ids[0][:64] and shared.paid() == 2
+
+
 def test_calls_share_a_job_only_with_those_that_name_the_same_listing(start, node, palisade, recipient):
     listing = palisade.json("--key", "client-1", "model", "publish", EMBEDDER, "embedder", "--yes")["listing"]
     gateway = start("--api", node.url)
