@@ -172,9 +172,13 @@ class Batch:
     def _entries(self) -> list[Entry]:
         """Returns the state of each input that the caller has not got yet, in order."""
         if not self._skipped:
-            return [entry for it in self._groups for entry in it.entries][self._handed_out :]
+            return [entry for it in self._groups for entry in it.shown_entries()][
+                self._handed_out :
+            ]
         grouped = [
-            pair for it in self._groups for pair in zip(it.positions, it.entries, strict=True)
+            pair
+            for it in self._groups
+            for pair in zip(it.positions, it.shown_entries(), strict=True)
         ]
         skipped = [(error.position, error) for error in self._skipped]
         merged = heapq.merge(grouped[self._handed_out :], skipped, key=itemgetter(0))

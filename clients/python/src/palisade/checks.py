@@ -11,16 +11,23 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import closing
 from dataclasses import dataclass
+from itertools import count, repeat
 from typing import Any
 
 from palisade.columnar import FrameRow
 from palisade.deadline import Deadline
 from palisade.errors import BadRowError, BadRowsError, PalisadeError
 from palisade.gateway import Response
-from palisade.inputs import Item, ManyInputs, items_of
+from palisade.inputs import Items, ManyInputs, items_of
 from palisade.jobs import Jobs, Terms, Worded
 from palisade.models import Model, arrays_for
-from palisade.references import ONE_EACH, Reference, ReferenceColumn, SeenReferences
+from palisade.references import (
+    ONE_EACH,
+    Reference,
+    ReferenceColumn,
+    SeenReferences,
+    SpilledReferences,
+)
 from palisade.requests import is_worded
 from palisade.tensors import Array
 
@@ -72,11 +79,12 @@ class Checker:
         inputs: ManyInputs,
         references: Iterable[Reference] | None,
         ahead: int = _BLOCK_INPUTS_MAX,
+        seen: type[SeenReferences] = SpilledReferences,
     ) -> Iterator[list[Checked]]:
         """Yields all inputs, the bad ones too, in blocks of about `ahead`."""
         items = items_of(self.model, inputs, references, self.column)
         size = min(max(ahead, _BLOCK_INPUTS_MIN), _BLOCK_INPUTS_MAX)
-        return self._judged(self._with_references(self._blocks(items, size)))
+        return self._judged(self._with_references(self._blocks(items, size), seen))
 
     def require_good(self, inputs: ManyInputs, references: Iterable[Reference] | None) -> None:
         """Raises `BadRowsError`, and keeps nothing of the good inputs."""
@@ -95,34 +103,52 @@ class Checker:
         if asked:
             yield self._answered(*asked.popleft())
 
-    def _blocks(self, items: Iterable[Item], block_inputs: int) -> Iterator[list[Checked]]:
+    def _blocks(self, parts: Iterable[Items], block_inputs: int) -> Iterator[list[Checked]]:
         block: list[Checked] = []
         size_bytes = 0
-        for item in items:
-            self.deadline.check("the inputs")
-            block.append(self._encode(item))
-            size_bytes += block[-1].size_bytes
-            if len(block) == block_inputs or size_bytes > LIST_BYTES_MAX:
-                yield block
-                block = []
-                size_bytes = 0
+        position = 0
+        for items in parts:
+            for checked in self._as_columns(items, position) or self._one_by_one(items, position):
+                block.append(checked)
+                size_bytes += checked.size_bytes
+                if len(block) == block_inputs or size_bytes > LIST_BYTES_MAX:
+                    yield block
+                    block = []
+                    size_bytes = 0
+            position += len(items.inputs)
         if block:
             yield block
 
-    def _encode(self, item: Item) -> Checked:
-        checked = Checked(item.position, item.label)
+    def _as_columns(self, items: Items, position: int) -> Iterator[Checked] | None:
+        """`None` unless these are rows of a frame, and can all stay in its columns."""
+        first = items.inputs[0]
+        # Columns have no place for options.
+        if not isinstance(first, FrameRow) or self.terms.options:
+            return None
+        self.deadline.check("the inputs")
         try:
-            if isinstance(row := item.inputs, FrameRow):
-                checked.reference = self.column.one_of(item.references + row.references)
-                reference = checked.reference or ""
-                # Columns have no place for options, and only a row of its own can fail to encode.
-                if not self.terms.options and reference.isprintable():
-                    checked.request = row
-                    checked.size_bytes = row.columns.row_bytes + len(reference)
-                    return checked
-                inputs: Any = row.to_dict()
+            references = list(map(self.column.one_of, items.all_references()))
+        except PalisadeError:
+            return None
+        texts = [reference or "" for reference in references]
+        # Only a row of its own can fail to encode.
+        if not "".join(texts).isprintable():
+            return None
+        sizes = [first.columns.row_bytes + len(text) for text in texts]
+        rows = items.inputs
+        return map(Checked, count(position), items.labels, references, rows, repeat(None), sizes)
+
+    def _one_by_one(self, items: Items, position: int) -> Iterator[Checked]:
+        checked = map(Checked, count(position), items.labels)
+        return map(self._encode, checked, items.inputs, items.all_references())
+
+    def _encode(self, checked: Checked, inputs: Any, references: tuple[object, ...]) -> Checked:
+        self.deadline.check("the inputs")
+        try:
+            if isinstance(inputs, FrameRow):
+                inputs, checked.reference = inputs.to_dict(), self.column.one_of(references)
             else:
-                inputs, checked.reference = self.column.take(item.inputs, item.references)
+                inputs, checked.reference = self.column.take(inputs, references)
             if is_worded(self.model, inputs):
                 checked.request = self.terms.request(self.model, inputs, checked.reference or None)
                 checked.size_bytes = len(checked.request.encode())
@@ -135,10 +161,12 @@ class Checker:
             checked.refuse(error.detail, error.hint)
         return checked
 
-    def _with_references(self, blocks: Iterable[list[Checked]]) -> Iterator[list[Checked]]:
+    def _with_references(
+        self, blocks: Iterable[list[Checked]], new_seen: type[SeenReferences]
+    ) -> Iterator[list[Checked]]:
         """Either every input has a reference of its own, or none has one."""
         has_references = None
-        with closing(SeenReferences()) as seen:
+        with closing(new_seen()) as seen:
             for block in blocks:
                 # An input that could not be read may have had a reference.
                 known = [it for it in block if it.reference is not None or it.error is None]

@@ -26,14 +26,14 @@ from palisade.arguments import (
 from palisade.batch import Batch
 from palisade.checks import Checker, good_of
 from palisade.deadline import Deadline
-from palisade.errors import BadRowError, PalisadeError, UnavailableError
+from palisade.errors import BadRowError, BadRowsError, PalisadeError, UnavailableError
 from palisade.gateway import Gateway, PrivateGateway, RunningGateway
 from palisade.groups import groups_of, requests_per_job
 from palisade.inputs import ManyInputs, can_be_read_twice
 from palisade.jobs import Job, Jobs, Order, PriorityFee, Terms
 from palisade.models import Inputs, Model, ModelSource, Registration, open_model
 from palisade.process import run_command
-from palisade.references import ONE_EACH, Reference, ReferenceColumn
+from palisade.references import ONE_EACH, Reference, ReferenceColumn, SeenReferences
 from palisade.results import Result
 from palisade.stream import Stream, with_pauses
 
@@ -300,9 +300,12 @@ class Client:
             model, terms, references, reference_column, timeout, no_references=no_references
         )
         per_job = None if per_job is None else count("per_job", per_job)
-        checked = [each for block in checker.check(inputs, references) for each in block]
-        skipped: deque[BadRowError] | None = deque() if skip_bad_rows else None
-        groups = list(groups_of(checker.model, good_of([checked], skipped), per_job, terms))
+        bad: deque[BadRowError] = deque()
+        good = good_of(checker.check(inputs, references, seen=SeenReferences), bad)
+        groups = list(groups_of(checker.model, good, per_job, terms))
+        if bad and not skip_bad_rows:
+            raise BadRowsError(list(bad))
+        skipped = bad if skip_bad_rows else None
         parallel = self._parallel(parallel, checker, per_job, len(groups))
         return Batch(checker.jobs, parallel, skipped, checker.deadline).run(groups)
 

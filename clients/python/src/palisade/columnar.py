@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import groupby, repeat
 from operator import attrgetter
 from typing import Any
 
@@ -45,13 +45,14 @@ class Columns:
         text_bytes = len(encode_json(self.others).encode())
         self.row_bytes = _ROW_BYTES + _CELL_BYTES * len(self.names) + text_bytes // count
 
+    def rows(self) -> list[FrameRow]:
+        return list(map(FrameRow, repeat(self), range(self.numbers.shape[1])))
+
 
 @dataclass(slots=True)
 class FrameRow:
     columns: Columns
     at: int
-    references: tuple[object, ...]
-    """Its cells in the columns that hold references."""
 
     def to_dict(self) -> Row:
         others = self.columns.others

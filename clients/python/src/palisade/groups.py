@@ -105,8 +105,13 @@ class Group:
 
     def begin(self, job: Job) -> None:
         self.job = job
-        count = len(self.entries)
-        self.entries = [JobPart(job, at) if self.order.is_list else job for at in range(count)]
+        self.entries = [job] * len(self.entries)
+
+    def shown_entries(self) -> Sequence[Entry]:
+        """As `entries`, with the job of each request in place of the one that they share."""
+        if self.order.is_list and self.job and not self.is_answered:
+            return [JobPart(self.job, at) for at in range(len(self.entries))]
+        return self.entries
 
     def fail(self, error: PalisadeError) -> None:
         self.job = None

@@ -1,39 +1,44 @@
-"""Takes the inputs of a `map` apart, one at a time: lists, frames, and chunks of frames."""
+"""Takes the inputs of a `map` apart: lists one at a time, and frames some rows at a time."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import count, repeat, zip_longest
+from dataclasses import dataclass, replace
+from itertools import islice, repeat
 from typing import Any
 
 import numpy as np
 
-from palisade.columnar import Columns, FrameRow
+from palisade.columnar import Columns
 from palisade.errors import PalisadeError
 from palisade.models import Inputs, Model
 from palisade.references import Reference, ReferenceColumn
 from palisade.rows import Frame, column_names, is_frame, records_in, slices_of
 
 ManyInputs = Iterable[Inputs] | Frame
-_NO_MORE = object()
 
 
 @dataclass(slots=True)
-class Item:
-    """One input, as the caller has given it."""
+class Items:
+    """Consecutive inputs, as the caller has given them: some rows of a frame, or any one input."""
 
-    position: int
-    label: object
-    """Its label in the index of pandas, or `None`."""
-    inputs: Any
-    references: tuple[object, ...]
-    """What the argument `references` or the index gives it. Its row may have one too."""
+    inputs: Sequence[Any]
+    labels: Sequence[object] = (None,)
+    """The label of each in the index of pandas, or `None`."""
+    references: Sequence[Sequence[object]] = ()
+    """What the argument `references` or the index gives each, as a column, if there is any."""
+    own_references: Sequence[Sequence[object]] = ()
+    """The columns with references, if the inputs are of the type `FrameRow`, which lacks them."""
+
+    def all_references(self) -> Iterator[tuple[object, ...]]:
+        """Those of each input. One that is no `FrameRow` may have a further one inside."""
+        columns = [*self.references, *self.own_references]
+        return zip(*columns, strict=True) if columns else repeat((), len(self.inputs))
 
 
 def items_of(
     model: Model, inputs: Any, references: Iterable[Reference] | None, column: ReferenceColumn
-) -> Iterator[Item]:
+) -> Iterator[Items]:
     """Reads no further than it is asked to. Raises at once if `inputs` is no batch."""
     if isinstance(inputs, str | bytes | Mapping) or not (is_frame(inputs) or _is_iterable(inputs)):
         detail = "map takes a DataFrame, or a list of texts, rows or arrays"
@@ -41,8 +46,7 @@ def items_of(
     if is_frame(inputs) and model.task != "table":
         detail = "only a table model takes a DataFrame"
         raise PalisadeError("usage", detail, 'Give one column, such as frame["text"], or arrays.')
-    found = _flatten(model, inputs, column)
-    items = (Item(at, *each) for at, each in enumerate(found))
+    items = _flatten(model, inputs, column)
     return items if references is None else _paired(items, references)
 
 
@@ -60,16 +64,14 @@ def _is_series(inputs: object) -> bool:
     return hasattr(inputs, "to_list") and hasattr(inputs, "dtype")
 
 
-def _flatten(
-    model: Model, inputs: Any, column: ReferenceColumn
-) -> Iterator[tuple[object, Any, tuple[object, ...]]]:
+def _flatten(model: Model, inputs: Any, column: ReferenceColumn) -> Iterator[Items]:
     if is_frame(inputs) or _is_series(inputs):
         yield from _chunk(model, inputs, column)
         return
     if _is_matrix_for(model, inputs):
         for cells in slices_of(inputs):
-            columns = Columns(dict(zip(model._columns, cells, strict=True)), len(cells[0]))
-            yield from ((None, FrameRow(columns, at, ()), ()) for at in range(len(cells[0])))
+            rows = Columns(dict(zip(model._columns, cells, strict=True)), len(cells[0])).rows()
+            yield Items(rows, [None] * len(rows))
         return
     # For the other models, a Series is one row or one array.
     takes_texts = model.task not in ("table", "tensors")
@@ -77,7 +79,7 @@ def _flatten(
         if (model.task == "table" and is_frame(each)) or (takes_texts and _is_series(each)):
             yield from _chunk(model, each, column)
         else:
-            yield None, each, ()
+            yield Items([each])
 
 
 def _is_matrix_for(model: Model, inputs: object) -> bool:
@@ -86,42 +88,43 @@ def _is_matrix_for(model: Model, inputs: object) -> bool:
     return inputs.dtype.kind in "iuf" and inputs.shape[1:] == (len(model._columns),)
 
 
-def _chunk(
-    model: Model, chunk: Any, column: ReferenceColumn
-) -> Iterator[tuple[object, Any, tuple[object, ...]]]:
+def _chunk(model: Model, chunk: Any, column: ReferenceColumn) -> Iterator[Items]:
     names = column_names(chunk) if is_frame(chunk) else []
     column.refuse_renamed_copies(names)
-    labels = chunk.index if hasattr(chunk, "iloc") else repeat(None)
+    labels = iter(chunk.index) if hasattr(chunk, "iloc") else repeat(None)
     indexed = column.in_index(chunk)
     if column.name is not None and indexed is None and not any(map(column.matches, names)):
         raise column.not_found()
-    references = repeat(()) if indexed is None else zip(indexed)
-    inputs = _rows(model, chunk, names, column) if is_frame(chunk) else chunk
-    return zip(labels, inputs, references, strict=False)
+    parts = _rows(model, chunk, names, column) if is_frame(chunk) else (Items([it]) for it in chunk)
+    for items in parts:
+        items.labels = list(islice(labels, len(items.inputs)))
+        if indexed is not None:
+            items.references = [list(islice(indexed, len(items.inputs)))]
+        yield items
 
 
-def _rows(model: Model, frame: Any, names: list[str], column: ReferenceColumn) -> Iterator[Any]:
+def _rows(model: Model, frame: Any, names: list[str], column: ReferenceColumn) -> Iterator[Items]:
     for cells in slices_of(frame) if names else ():
         kept, holders = column.split(dict(zip(names, cells, strict=True)))
         # The ignored columns, such as a customer's name, need not leave this program.
         sent = {name: each for name, each in kept.items() if name not in model._ignored}
-        length = len(cells[0])
         try:
-            columns = Columns(sent, length)
+            columns = Columns(sent, len(cells[0]))
         except PalisadeError:
             # Only the rows with such a text are refused.
-            yield from records_in(names, cells)
-            continue
-        references = zip(*holders, strict=True) if holders else repeat((), length)
-        yield from map(FrameRow, repeat(columns), count(), references)
+            yield from (Items([record]) for record in records_in(names, cells))
+        else:
+            yield Items(columns.rows(), own_references=holders)
 
 
-def _paired(items: Iterator[Item], references: Iterable[Reference]) -> Iterator[Item]:
+def _paired(parts: Iterator[Items], references: Iterable[Reference]) -> Iterator[Items]:
     wrong = PalisadeError("usage", "references is a list with a string for each input")
     if isinstance(references, str):
         raise wrong
-    item: Any
-    for item, reference in zip_longest(items, references, fillvalue=_NO_MORE):
-        if item is _NO_MORE or reference is _NO_MORE:
+    given = iter(references)
+    for items in parts:
+        if len(taken := list(islice(given, len(items.inputs)))) < len(items.inputs):
             raise wrong
-        yield Item(item.position, item.label, item.inputs, (reference,))
+        yield replace(items, references=[taken])
+    if list(islice(given, 1)):
+        raise wrong

@@ -10,7 +10,7 @@ import hashlib
 import operator
 import re
 import sqlite3
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import lru_cache
 from typing import Any, SupportsIndex
@@ -52,7 +52,7 @@ class ReferenceColumn:
             return not self.is_absent and is_reference(name, self._model._columns)
         return _folded(name) == _folded(self.name)
 
-    def in_index(self, inputs: Any) -> Iterable[object] | None:
+    def in_index(self, inputs: Any) -> Iterator[object] | None:
         """Returns the index of a DataFrame or a Series, or the level of it, that has the name."""
         index: Any = getattr(inputs, "index", None)
         levels = (name for name in getattr(index, "names", ()) if self.matches(name))
@@ -120,7 +120,21 @@ class ReferenceColumn:
 
 
 class SeenReferences:
-    """The references of a batch so far, in memory that does not grow with them.
+    """The references of a batch so far."""
+
+    def __init__(self) -> None:
+        self._positions: dict[str, int] = {}
+
+    def add(self, references: Iterable[str], positions: Sequence[int]) -> Sequence[int]:
+        """Returns for each reference the position of the first input that has it."""
+        return list(map(self._positions.setdefault, map(str.strip, references), positions))
+
+    def close(self) -> None:
+        self._positions.clear()
+
+
+class SpilledReferences(SeenReferences):
+    """For a stream: it is slower, but its memory does not grow.
 
     SQLite moves them to a file without a name. They are hashed, because no erasure reaches that.
     """
@@ -131,7 +145,6 @@ class SeenReferences:
         self._database.execute("CREATE TABLE seen (hash PRIMARY KEY, position) WITHOUT ROWID")
 
     def add(self, references: Iterable[str], positions: Sequence[int]) -> Sequence[int]:
-        """Returns for each reference the position of the first input that has it."""
         texts = (reference.strip().encode(errors="surrogatepass") for reference in references)
         keys = [hashlib.blake2b(text, digest_size=16).digest() for text in texts]
         insert = "INSERT OR IGNORE INTO seen VALUES (?, ?)"

@@ -6,6 +6,7 @@ import json
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Literal
@@ -20,6 +21,7 @@ from palisade.references import file_stem
 from palisade.tensors import Array
 
 _FREE = Amount(0)
+_decode = json.JSONDecoder().raw_decode
 
 
 @dataclass(frozen=True)
@@ -169,10 +171,10 @@ class Answer:
     @property
     def labels(self) -> dict[str, float]:
         """The scores of a classifier by label, the best first."""
-        labels = self._of("classification", "table")["labels"]
-        if self.response.get("value") is not None:
+        response = self._of("classification", "table")
+        if response.get("value") is not None:
             raise PalisadeError("usage", "a regressor has no labels", "See the attribute value.")
-        return {each["label"]: each["score"] for each in labels}
+        return {each["label"]: each["score"] for each in response["labels"]}
 
     @property
     def value(self) -> float:
@@ -188,9 +190,13 @@ class Answer:
         return self.outputs["embedding"]
 
     def _of(self, *tasks: str) -> dict[str, Any]:
-        if (found := self.response.get("type", "missing")) not in tasks:
+        response = self._decoded()
+        if (found := response.get("type", "missing")) not in tasks:
             detail = f"the type of this response is {found}, not {' or '.join(tasks)}"
             raise PalisadeError("usage", detail, "See the attributes response and outputs.")
+        return response
+
+    def _decoded(self) -> dict[str, Any]:
         return self.response
 
 
@@ -232,6 +238,58 @@ class Result(Answer):
         paid = "decided earlier" if self.earlier else f"{self.cost}{push if self.model_fee else ''}"
         warned = "".join(f"; warning: {code}" for code in self.warnings)
         return printable(f"Result({shown}; {paid}{warned})")
+
+
+class _ListedResult(Result):
+    """A result without tensors or warnings, which stays in its bytes until it is read.
+
+    The garbage collector would take longer to visit the decoded objects of a large batch than
+    everything else that happens to them. `dataclasses.replace` gives one that is decoded.
+    """
+
+    _encoded = b""
+    _job: JobProof
+    _request: tuple[int, str | None, bytes]
+    """The arguments of `JobProof._of_request`."""
+    model_fee = _FREE
+    model_deposit = _FREE
+
+    @classmethod
+    def of(
+        cls,
+        encoded: bytes,
+        job: JobProof,
+        request: tuple[int, str | None, bytes],
+        cost: Amount,
+        *,
+        earlier: bool,
+    ) -> Result:
+        result = object.__new__(cls)
+        result._encoded = encoded
+        result._job = job
+        result._request = request
+        object.__setattr__(result, "cost", cost)
+        object.__setattr__(result, "earlier", earlier)
+        return result
+
+    @cached_property
+    def response(self) -> dict[str, Any]:
+        return self._decoded()
+
+    @cached_property
+    def outputs(self) -> dict[str, Array]:
+        return {}
+
+    @cached_property
+    def warnings(self) -> dict[str, str]:
+        return {}
+
+    @cached_property
+    def proof(self) -> JobProof:
+        return self._job._of_request(*self._request)
+
+    def _decoded(self) -> dict[str, Any]:
+        return _decode(self._encoded.decode())[0] if self._encoded else self.response
 
 
 Outcome = Result | JobError
@@ -299,7 +357,6 @@ def _read_list(
     jobs = [_read_proof(receipt, b"", None) for receipt in receipts]
     ends = accumulate((length for answer in answers for length in answer[2:]), initial=0)
     parts = [bytes(response.binary[start:end]) for start, end in pairwise(ends)]
-    decoded = _read_answers(parts[::2])
     earlier = document["earlier"]
     # A call can have paid for a failed attempt, and then have found that another has answered all.
     payers = [at for at, is_earlier in enumerate(earlier) if not is_earlier] or [0]
@@ -309,32 +366,31 @@ def _read_list(
     model_price = _model_price(submitted, receipts)
     errors = {int(at): detail for at, detail in document["errors"].items()}
     for at, (job, index, _, _) in enumerate(answers):
-        proof = jobs[job]._of_request(index, references[at], parts[2 * at + 1])
+        encoded = parts[2 * at]
+        request = index, references[at], parts[2 * at + 1]
         cost = costs.get(at, _FREE)
         fee, deposit = model_price if at == payers[0] else (_FREE, _FREE)
         if detail := errors.get(at):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
-            error.job = proof.job
-            error.proof = proof
+            error.proof = jobs[job]._of_request(*request)
+            error.job = error.proof.job
             error.cost = cost
             error.model_fee = fee
             error.model_deposit = deposit
             yield error
+            continue
+        listed = document["warnings"][at]
+        # Only the elements of tensors follow a line feed.
+        if listed or fee or deposit or b"\n" in encoded:
+            proof = jobs[job]._of_request(*request)
+            warned = _read_warnings(listed)
+            yield Result(*_read_answer(encoded), proof, cost, fee, deposit, earlier[at], warned)
         else:
-            warned = _read_warnings(document["warnings"][at])
-            yield Result(*decoded[at], proof, cost, fee, deposit, earlier[at], warned)
+            yield _ListedResult.of(encoded, jobs[job], request, cost, earlier=earlier[at])
 
 
 def _read_warnings(listed: Sequence[Mapping[str, str]]) -> dict[str, str]:
     return {each["code"]: each["message"] for each in listed}
-
-
-def _read_answers(encoded: list[bytes]) -> Sequence[tuple[dict[str, Any], dict[str, Array]]]:
-    joined = b",".join(encoded)
-    # Only the elements of tensors follow a line feed.
-    if b"\n" in joined:
-        return list(map(_read_answer, encoded))
-    return [(answer, {}) for answer in json.loads(b"[%b]" % joined)]
 
 
 def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:
