@@ -131,6 +131,10 @@ def _is_listed(values: Array, listed: Any) -> Array:
 
 def settle_gaps(original: Original, table: Table) -> None:
     """Sets whether each column may be missing, and in which form the original then gets it."""
+    # A call of the original takes long for a wide table, and most models take all gaps or none.
+    numbers = np.flatnonzero([column.type == "number" for column in table.columns])
+    gaps = table.variants(numbers, np.full(len(numbers), np.nan))
+    takes_any_number = len(numbers) > 1 and original.accepts(table.frame(gaps))
     for at, (position, column) in enumerate(zip(table.positions, table.columns, strict=True)):
         learnt = original.usage.gaps_of(position)
         if "None" in learnt:
@@ -141,8 +145,11 @@ def settle_gaps(original: Original, table: Table) -> None:
             can_be_given = _check_passed_gaps(original, table, at)
         else:
             can_be_given = _check_gaps(original, column, learnt)
-        row = table.frame(table.variants(at, np.array([np.nan])))
-        column.missing = bool(column.sample.hasnans) or (can_be_given and original.accepts(row))
+        if column.sample.hasnans or (takes_any_number and column.type == "number"):
+            column.missing = True
+        else:
+            row = table.frame(table.variants(at, np.array([np.nan])))
+            column.missing = can_be_given and original.accepts(row)
 
 
 def _check_gaps(original: Original, column: Column, learnt: set[Gap]) -> bool:

@@ -79,6 +79,9 @@ class Original:
         return self._predict(self.data(frame))
 
     def _predict(self, data: Any) -> Answers:
+        if self.classes and not self._is_booster and self._predicts_likeliest():
+            scores = np.asarray(self.model.predict_proba(copied(data)))
+            return Answers(scores, scores.argmax(axis=1))
         if is_xgboost_booster(self.model):
             predicted = self.model.inplace_predict(copied(data), missing=self.model.missing)
         else:
@@ -90,6 +93,11 @@ class Original:
         if self.classes and results.shape[1] == 1:
             results = np.hstack([1 - results, results])
         return Answers(results, results.argmax(axis=1))
+
+    def _predicts_likeliest(self) -> bool:
+        """Whether `predict` would only compute the probabilities again, and take the highest."""
+        is_lightgbm = type(self._final).predict.__module__ == "lightgbm.sklearn"
+        return is_lightgbm and self._cut_off is None and not callable(self._final.objective_)
 
     def accepts(self, frame: pd.DataFrame) -> bool:
         try:
