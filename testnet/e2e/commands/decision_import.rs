@@ -90,7 +90,7 @@ fn a_bad_line_is_named_and_the_others_are_imported() {
     assert_eq!(lines, [1, 3]);
     assert_eq!(states(&cli), ["kept"]);
 
-    cli.json(&["decisions", "export", DATABASE, "--csv", "--file=table.csv"]);
+    cli.json(&["decisions", "export", DATABASE, "--file=table.csv"]);
     cli.json(&["decisions", "export", DATABASE, "--file=table.xlsx"]);
     for table in ["table.csv", "table.xlsx"] {
         let done = import(&cli, &[table, &trust(&line)]);

@@ -35,12 +35,12 @@ pub(crate) struct ExportArgs {
 }
 
 impl ExportArgs {
-    /// No program opens a file named `.xlsx` that is no workbook, so that name needs no option.
+    /// A file named `.csv` or `.xlsx` needs no option. Its reader expects a table, and not proofs with their requests.
     fn format(&self) -> ExportFormat {
         let extension = self.file.as_deref().and_then(Path::extension).unwrap_or_default();
         if self.xlsx || (!self.csv && extension.eq_ignore_ascii_case("xlsx")) {
             ExportFormat::Xlsx
-        } else if self.csv {
+        } else if self.csv || extension.eq_ignore_ascii_case("csv") {
             ExportFormat::Csv
         } else {
             ExportFormat::Jsonl
