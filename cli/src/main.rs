@@ -46,11 +46,10 @@ mod usage;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+// Linking it is all that it needs.
 use palisade_no_nss as _;
 
 use crate::context::Context;
-
-// Linking it is all that it needs.
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
