@@ -243,7 +243,8 @@ mod tests {
             let mut costs = Vec::new();
             for (row, line) in matrix().chunks(4).enumerate() {
                 let mut budget = Budget::new(1 << 30, 1 << 30);
-                let [mut alone, mut stacked] = [Vec::new(), Vec::new()];
+                let mut alone = Vec::new();
+                let mut stacked = Vec::new();
                 let input = vec![Tensor::new([1, 4], line.to_vec()).unwrap()];
                 let own =
                     model.run_sampled(input, &mut budget, &mut |it| alone.extend(it.to_vec()));
