@@ -218,9 +218,9 @@ impl Inference<'_> {
         inputs: Vec<(Option<String>, Array)>,
         chosen: Vec<String>,
     ) -> Result<InferenceResult> {
-        let rows = table::rows(self.http, table, inputs).await?;
+        let columns = table::columns(self.http, table, inputs).await?;
         let policy = self.served.card.as_ref().and_then(|card| card.policy.as_ref());
-        let all = table::outputs(table, policy, rows.len() as u64);
+        let all = table::outputs(table, policy, columns.rows as u64);
         let names = Vec::from_iter(all.iter().map(|output| &output.name));
         let find = |name: &String| all.iter().find(|output| output.name == *name).cloned();
         let outputs = match chosen.len() {
@@ -230,7 +230,7 @@ impl Inference<'_> {
         let mut outputs = outputs
             .ok_or_else(|| HttpRefusal::invalid("outputs", format!("the model has {names:?}")))?;
         let place = |at| format!("inputs, row {at}");
-        let rows = rows.into_iter().map(Ok);
+        let rows = columns.into_rows().map(Ok);
         let requests =
             tables::requests_of(self.http, self.served, &self.references(), rows, &place).await?;
         let answers = self.call(&|at, _| place(at)).await?.run(requests).await?;

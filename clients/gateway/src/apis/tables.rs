@@ -148,7 +148,7 @@ fn read_instance(table: &Table, instance: &RawValue) -> Result<NamedValues, Stri
 }
 
 /// A row whose values are in the order of the model's columns.
-pub(crate) fn named(table: &Table, values: &[Json]) -> NamedValues {
+fn named(table: &Table, values: &[Json]) -> NamedValues {
     table.columns.iter().map(|column| column.name.as_str()).zip(values).collect()
 }
 

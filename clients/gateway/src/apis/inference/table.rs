@@ -6,7 +6,7 @@ use palisade_requests::{Column, ColumnKind, Json, Policy, REASONS_MAX, Response,
 use palisade_sdk::npy::Array;
 
 use super::elements::Elements;
-use crate::apis::tables::{check_count, named};
+use crate::apis::tables::check_count;
 use crate::calls::CallAnswer;
 use crate::calls::request::HttpRequest;
 use crate::shared::error::{HttpRefusal, Result};
@@ -14,12 +14,27 @@ use crate::shared::error::{HttpRefusal, Result};
 /// What a value of a row takes in memory besides its text, while it is converted.
 const VALUE_BYTES: usize = 256;
 
+/// The values of a call, with the name of each column.
+pub(super) struct InputColumns {
+    pub(super) rows: usize,
+    columns: Vec<(String, Vec<Json>)>,
+}
+
+impl InputColumns {
+    /// Makes each row only when it is checked, because it has a copy of every name.
+    pub(super) fn into_rows(self) -> impl ExactSizeIterator<Item = NamedValues> {
+        (0..self.rows).map(move |at| {
+            self.columns.iter().map(|(name, values)| (name.as_str(), &values[at])).collect()
+        })
+    }
+}
+
 /// `inputs` are one tensor for each column, or a single matrix with all columns.
-pub(super) async fn rows(
+pub(super) async fn columns(
     http: &HttpRequest,
     table: &Table,
     inputs: Vec<(Option<String>, Array)>,
-) -> Result<Vec<NamedValues>> {
+) -> Result<InputColumns> {
     let count = inputs.first().and_then(|(_, array)| array.dims.first()).map_or(0, |it| *it);
     let length = usize::try_from(count).unwrap_or(usize::MAX);
     check_count("inputs", length)?;
@@ -29,8 +44,13 @@ pub(super) async fn rows(
     if let [(_, matrix)] = &inputs[..]
         && matrix.dims == [count, width as u64]
     {
-        let values = Vec::from_iter(table.columns.iter().cycle().zip(values(matrix)).map(cell));
-        return Ok(values.chunks(width).map(|row| named(table, row)).collect());
+        let empty = |column: &Column| (column.name.clone(), Vec::with_capacity(length));
+        let mut columns = Vec::from_iter(table.columns.iter().map(empty));
+        for (at, value) in (0..width).cycle().zip(values(matrix)) {
+            columns[at].1.push(cell((&table.columns[at], value)));
+        }
+        let rows = columns.last().map_or(0, |(_, values)| values.len());
+        return Ok(InputColumns { rows, columns });
     }
     let mut columns = Vec::new();
     for (at, (name, array)) in inputs.iter().enumerate() {
@@ -51,14 +71,23 @@ pub(super) async fn rows(
             }
             None => values,
         };
-        columns.push((name, values));
+        columns.push((name.to_owned(), values));
     }
-    let row = |at: usize| columns.iter().map(|(name, values)| (*name, &values[at])).collect();
-    Ok((0..length).map(row).collect())
+    Ok(InputColumns { rows: length, columns })
 }
 
 /// A missing number is NaN, and an `f32` has the digits that its sender wrote.
 fn values(array: &Array) -> Vec<Json> {
+    // The usual column needs no way through text.
+    if array.dtype == Dtype::F64 {
+        let numbers = array.elements.as_chunks().0.iter().map(|bytes| f64::from_le_bytes(*bytes));
+        let value = |float: f64| match serde_json::Number::from_f64(float) {
+            Some(number) => Json::Number(number),
+            None if float.is_nan() => Json::Null,
+            None => Json::String(if float > 0.0 { "Infinity" } else { "-Infinity" }.to_owned()),
+        };
+        return numbers.map(value).collect();
+    }
     let json = if array.dtype == Dtype::F32 {
         let numbers = array.elements.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes));
         let show = |number: f32| {
