@@ -51,6 +51,9 @@ use palisade_no_nss as _;
 
 use crate::context::Context;
 
+#[global_allocator]
+static ALLOCATOR: palisade_heap::Allocator = palisade_heap::Allocator;
+
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     #[cfg(node)]

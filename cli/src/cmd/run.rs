@@ -109,8 +109,7 @@ struct ModeArgs {
 
 pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     // Otherwise the thread of each batch keeps its own heap. If this fails, a file only takes more memory.
-    #[cfg(node)]
-    let _is_small = palisade_heap::keep_gateway_small();
+    let _is_small = palisade_heap::tune_for_rows();
     check_destinations(context, args)?;
     if args.mode.local {
         let inputs = args.requests.read()?;

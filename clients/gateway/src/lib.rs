@@ -60,7 +60,7 @@ pub fn serve(
     engine: Box<dyn TrialEngine>,
     answer_words: AnswerWords,
 ) -> Result<(), Problem> {
-    palisade_heap::keep_gateway_small();
+    palisade_heap::tune_for_rows();
     start_log(options.log_format);
     let certificate = options.certificate()?;
     let limits = options.limits(client.genesis())?;

@@ -1,15 +1,19 @@
-//! Tunes how much freed memory glibc's allocator retains. A node or gateway returns it to the system
-//! early. A runner, the sandboxed process that executes a model, keeps it for the next tensors.
+//! Decides how a process allocates. A node returns freed memory to the system early. A runner, the sandboxed
+//! process that executes a model, keeps it for the next tensors. A client of many rows also uses mimalloc.
 //!
 //! By default, glibc gives each busy thread its own arena. It also raises its mmap threshold when a
 //! large buffer is freed, so later buffers of that size come from an arena, which seldom shrinks.
 //! With these defaults, a node holds twice the memory it uses after a burst of full blocks.
 //!
-//! With another C library, as on macOS, these functions do nothing and return `false`.
+//! With another C library, as on macOS, the functions that tune glibc do nothing and return `false`.
 //!
-//! This crate needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`.
+//! This crate needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`, and for [`Allocator`].
 #![allow(unsafe_code)]
 #![cfg_attr(not(target_env = "gnu"), allow(dead_code))]
+
+mod allocator;
+
+pub use allocator::Allocator;
 
 /// Number of arenas. A node's threads seldom allocate at the same time, and each further arena adds
 /// fragmentation.
@@ -40,9 +44,10 @@ pub fn keep_small() -> bool {
     keep_small_with(ARENAS, MAPPED_BYTES_MIN, UNUSED_TOP_BYTES_MAX)
 }
 
-/// As [`keep_small`], with a few arenas, so that the threads of a gateway can allocate at the same time, and with
-/// room to reuse the buffers of its jobs.
-pub fn keep_gateway_small() -> bool {
+/// As [`keep_small`], for a gateway or a command that decides rows. Its threads can allocate at the same time, it
+/// has room to reuse the buffers of its jobs, and [`Allocator`] takes small blocks from mimalloc.
+pub fn tune_for_rows() -> bool {
+    allocator::use_mimalloc();
     keep_small_with(GATEWAY_ARENAS, GATEWAY_MAPPED_BYTES_MIN, GATEWAY_UNUSED_TOP_BYTES_MAX)
 }
 
@@ -83,8 +88,9 @@ fn set_options(options: &[(i32, i32)]) -> bool {
 /// Returns free pages inside the heap to the system. Other threads cannot allocate meanwhile, for
 /// some milliseconds per hundred MiB.
 ///
-/// Returns whether any page was returned.
+/// Returns whether glibc has returned any page.
 pub fn trim() -> bool {
+    allocator::purge();
     #[cfg(not(target_env = "gnu"))]
     return false;
     #[cfg(target_env = "gnu")]

@@ -13,7 +13,8 @@ const DENIED_LINTS: [&str; 7] = [
     "clippy::as_conversions",
 ];
 /// The only files that may contain unsafe code. All other crates must forbid it.
-const UNSAFE_FILES: [&str; 11] = [
+const UNSAFE_FILES: [&str; 12] = [
+    "common/heap/src/allocator.rs",
     "common/heap/src/lib.rs",
     "common/no-nss/src/lib.rs",
     "engine/onnx/src/kernels/blockwise_avx2.rs",
