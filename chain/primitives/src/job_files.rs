@@ -15,7 +15,6 @@
 use bincode::{Decode, Encode};
 use thiserror::Error;
 
-use crate::codec::encode;
 use crate::digest::{Digest, JobId, Tag, tagged_hash};
 use crate::job_secret::JobSecret;
 use crate::limits::{INPUT_BYTES_MAX, OUTPUT_BYTES_MAX, PADDING_STEP_BYTES, REQUESTS_MAX};
@@ -96,13 +95,21 @@ impl RequestLimits {
         });
         JobLimits { output_bytes: padded_len(sum.output_bytes), ..sum }
     }
+
+    /// Its encoding, without an allocation for each request.
+    fn to_bytes(self) -> [[u8; 8]; 3] {
+        [self.fuel.0, self.memory_bytes, self.response_bytes].map(u64::to_be_bytes)
+    }
 }
 
 impl RequestRecord<'_> {
     /// `TH("palisade/request/v1", salt ‖ limits ‖ request)`.
     #[must_use]
     pub fn hash(&self, salt: &Digest) -> Digest {
-        tagged_hash(Tag::Request, &[salt.as_ref(), &encode(&self.limits), self.bytes])
+        tagged_hash(
+            Tag::Request,
+            &[salt.as_ref(), self.limits.to_bytes().as_flattened(), self.bytes],
+        )
     }
 
     /// The record of the response to this request, which is number `index` of its job.
@@ -163,7 +170,7 @@ pub fn encode_input(
     secret: &JobSecret,
     requests: &[RequestRecord<'_>],
 ) -> Result<Vec<u8>, JobFileError> {
-    write(secret.0.into(), INPUT_BYTES_MAX, requests, |one| (encode(&one.limits), one.bytes))
+    write(&secret.0, INPUT_BYTES_MAX, requests, |one| (one.limits.to_bytes(), one.bytes))
 }
 
 /// The length of an input with `count` requests that have `request_bytes` together.
@@ -192,9 +199,7 @@ pub fn pad_to(file: &mut Vec<u8>, bytes: u64) {
 /// # Errors
 /// If there is no response, or if they are more or longer than any chain allows.
 pub fn encode_output(responses: &[ResponseRecord<'_>]) -> Result<Vec<u8>, JobFileError> {
-    write(Vec::new(), OUTPUT_BYTES_MAX, responses, |one| {
-        ([one.request_hash.0, one.salt.0].concat(), one.bytes)
-    })
+    write(&[], OUTPUT_BYTES_MAX, responses, |one| ([one.request_hash.0, one.salt.0], one.bytes))
 }
 
 /// The requests in an input.
@@ -224,16 +229,26 @@ pub fn decode_output(output: &[u8]) -> Result<Vec<ResponseRecord<'_>>, JobFileEr
     })
 }
 
-/// Appends the count, the records and the padding to `file`. `parts` gives a record's header and bytes.
-fn write<T>(
-    mut file: Vec<u8>,
+/// Writes `start`, the count, the records and the padding. `parts` gives a record's header and bytes.
+fn write<T, const FIELDS: usize, const WIDTH: usize>(
+    start: &[u8],
     bytes_max: u64,
     records: &[T],
-    parts: impl Fn(&T) -> (Vec<u8>, &[u8]),
+    parts: impl Fn(&T) -> ([[u8; WIDTH]; FIELDS], &[u8]),
 ) -> Result<Vec<u8>, JobFileError> {
-    file.extend(checked_count(len_u32(records))?.to_be_bytes());
+    let count = checked_count(len_u32(records))?.to_be_bytes();
+    let record_bytes = |(header, bytes): ([[u8; WIDTH]; FIELDS], &[u8])| {
+        [size_of_val(&header), size_of::<u32>(), bytes.len()]
+    };
+    let lengths = records.iter().map(&parts).flat_map(record_bytes);
+    let length = lengths.chain([start.len(), count.len()]).fold(0, usize::saturating_add);
+    // Growing would copy megabytes several times.
+    let capacity = u64::try_from(length).map_or(bytes_max, padded_len).min(bytes_max);
+    let mut file = Vec::with_capacity(usize::try_from(capacity).unwrap_or(0));
+    file.extend_from_slice(start);
+    file.extend(count);
     for (header, bytes) in records.iter().map(parts) {
-        file.extend(header);
+        file.extend_from_slice(header.as_flattened());
         file.extend(len_u32(bytes).to_be_bytes());
         file.extend_from_slice(bytes);
     }

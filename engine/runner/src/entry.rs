@@ -131,9 +131,10 @@ fn prepare_failed(error: PrepareError) -> Declined {
 /// Reads a whole inherited file of at most `bytes_max`.
 fn read(file: Option<File>, bytes_max: u64) -> Result<Vec<u8>, Declined> {
     let mut file = file.ok_or_else(|| unavailable("missing inherited file".to_owned()))?;
-    let mut bytes = Vec::new();
-    // Another process may have moved the shared file offset. A pipe cannot be rewound, so an error
-    // is ignored.
+    // Another process may have moved the shared file offset. A pipe can neither tell its length nor be
+    // rewound, so errors are ignored.
+    let length = file.seek(io::SeekFrom::End(0)).unwrap_or(0).min(bytes_max);
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
     let _at_start = file.rewind().is_ok();
     // One more byte tells a file of exactly this length from a longer one.
     match file.take(bytes_max + 1).read_to_end(&mut bytes) {
