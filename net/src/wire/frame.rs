@@ -14,6 +14,9 @@ use libp2p::request_response::Codec;
 
 use crate::wire::request_protocol::RequestProtocol;
 
+/// What a sender can make this node allocate by announcing a length alone.
+const FIRST_READ_BYTES: usize = 4 << 10;
+
 /// A request as the codec reads it. A malformed frame is a variant rather than a read error,
 /// because libp2p does not report requests that fail to decode, and we need to penalize their
 /// senders.
@@ -109,13 +112,15 @@ where
     let mut prefix = [0; 4];
     io.read_exact(&mut prefix).await?;
     let length = u32::from_be_bytes(prefix);
-    if usize::try_from(length).map_or(true, |length| length > bytes_max) {
+    let Some(end) = usize::try_from(length).ok().filter(|length| *length <= bytes_max) else {
         return Err(FrameError::TooLong { length, bytes_max }.into());
-    }
+    };
+    // The buffer grows only as the bytes arrive. `read_to_end` would clear its free part after each packet.
     let mut bytes = Vec::new();
-    (&mut *io).take(u64::from(length)).read_to_end(&mut bytes).await?;
-    if u32::try_from(bytes.len()) != Ok(length) {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+    while bytes.len() < end {
+        let start = bytes.len();
+        bytes.resize(start.saturating_mul(2).max(FIRST_READ_BYTES).min(end), 0);
+        io.read_exact(&mut bytes[start..]).await?;
     }
     if io.read(&mut [0]).await? != 0 {
         return Err(FrameError::Trailing.into());
