@@ -11,11 +11,12 @@ use std::thread::{self, ScopedJoinHandle};
 ///
 /// Once `work` has returned `Break`, no further item is begun. `take` still gets the results of all that were.
 pub(super) fn in_order<T: Send, R: Send>(
-    mut items: impl Iterator<Item = T>,
+    items: impl Iterator<Item = T>,
     width: usize,
     work: impl Fn(T) -> ControlFlow<R, R> + Sync,
     mut take: impl FnMut(R),
 ) {
+    let mut items = items.fuse();
     let is_stopped = AtomicBool::new(false);
     let work = |item| match work(item) {
         ControlFlow::Continue(result) => result,
@@ -26,13 +27,17 @@ pub(super) fn in_order<T: Send, R: Send>(
     };
     let join =
         |thread: ScopedJoinHandle<'_, R>| thread.join().unwrap_or_else(|it| resume_unwind(it));
-    // The first item is alone. A mistake then costs one job, and the others learn their fuel from it.
-    if let Some(first) = items.next() {
-        take(work(first));
-    }
     thread::scope(|scope| {
+        // The first item is alone. A mistake then costs one job, and the others learn their fuel from it.
+        let Some(first) = items.next().map(|item| scope.spawn(|| work(item))) else { return };
+        let mut ahead = Vec::new();
+        while ahead.len() + 1 < width && !first.is_finished() {
+            let Some(item) = items.next() else { break };
+            ahead.push(item);
+        }
+        take(join(first));
         let mut running = VecDeque::<ScopedJoinHandle<'_, R>>::new();
-        for item in items {
+        for item in ahead.into_iter().chain(items) {
             loop {
                 let is_full = running.len() >= width;
                 match running.pop_front_if(|oldest| is_full || oldest.is_finished()) {
