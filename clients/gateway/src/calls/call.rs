@@ -5,6 +5,8 @@
 //!                                              ^------------------- if another job has the requests -'
 //! ```
 //! Everything that can be refused is refused before the first job is paid.
+//!
+//! A future has room for all that it may await. The rare steps are boxed, because a thousand calls wait at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -250,13 +252,11 @@ impl<'a> Call<'a> {
         let mut rereads_max = REREADS_MAX;
         let mut unpaid = work.requests.len();
         loop {
-            // An open job may still answer some requests, so what is left to pay for is known only once all
-            // have ended.
-            Box::pin(self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT)).await?;
-            let count = work.requests.len();
-            let read =
-                CallProgress::read(self.payer, &self.origin, &self.history, count, &work.memory);
-            let mut progress = Box::pin(read).await?;
+            let mut progress = if self.history.claims.is_empty() {
+                CallProgress::none(work.requests.len())
+            } else {
+                Box::pin(self.earlier_progress(work)).await?
+            };
             // A reread finds the same jobs again, which must not be counted twice.
             if rereads == 0 {
                 self.payer.metrics.joined.inc_by(progress.costs.len() as u64);
@@ -264,7 +264,7 @@ impl<'a> Call<'a> {
             if self.repeats_a_call() {
                 progress.forget_answers(&work.cases);
             }
-            let rest = Box::pin(self.find_rest(work, &progress, payment)).await?;
+            let rest = self.find_rest(work, &progress, payment).await?;
             // A long list may lose many races against a rival that sends the same cases in short ones.
             if rest.positions.len() < unpaid {
                 unpaid = rest.positions.len();
@@ -291,6 +291,14 @@ impl<'a> Call<'a> {
                 Box::pin(self.wait_for_rejected_cases(work)).await?;
             }
         }
+    }
+
+    async fn earlier_progress(&mut self, work: &CheckedRequests) -> Result<CallProgress> {
+        // An open job may still answer some requests, so what is left to pay for is known only once all
+        // have ended.
+        self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT).await?;
+        let count = work.requests.len();
+        CallProgress::read(self.payer, &self.origin, &self.history, count, &work.memory).await
     }
 
     /// Whether the attempt has joined an equal call without saying that it is a retry. It may as well be a batch
@@ -330,7 +338,7 @@ impl<'a> Call<'a> {
         // A call that has ended is answered in the same way again, which must cost nothing.
         let has_ended = self.history.end.is_some();
         if (has_ended || payment == PaymentMode::Collect)
-            && let Some(refusal) = progress.failure(self.payer).await?
+            && let Some(refusal) = Box::pin(progress.failure(self.payer)).await?
         {
             return Err(refusal);
         }
@@ -340,8 +348,12 @@ impl<'a> Call<'a> {
             Some(finished) => may_raise_limits && finished.exceeded_limit().is_some(),
             None => true,
         };
-        let positions = work.distinct_positions().into_iter().filter(needs_job).collect();
-        let rest = self.remainder(work, positions).await?;
+        let positions: Vec<_> = work.distinct_positions().into_iter().filter(needs_job).collect();
+        let rest = if positions.iter().all(|at| work.cases[*at].is_none()) {
+            Remainder { positions, ..Remainder::default() }
+        } else {
+            Box::pin(self.remainder(work, positions)).await?
+        };
         let text = if has_ended {
             "this request has ended, and replaying it would need a new job; send it with a new \
              Idempotency-Key to pay for that"
@@ -430,7 +442,7 @@ impl<'a> Call<'a> {
         {
             terms.fuel_limit = Some(needed);
         }
-        let orders = self.orders(work, share, terms).await?;
+        let orders = Box::pin(self.orders(work, share, terms)).await?;
         Box::pin(self.run_all(orders)).await
     }
 

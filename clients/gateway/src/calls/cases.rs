@@ -50,9 +50,6 @@ impl Call<'_> {
         work: &CheckedRequests,
         positions: Vec<usize>,
     ) -> Result<Remainder> {
-        if positions.iter().all(|at| work.cases[*at].is_none()) {
-            return Ok(Remainder { positions, ..Remainder::default() });
-        }
         let may_read = is_allowed(self.http.role(), READERS);
         loop {
             let (plan, watermark) = self.plan(work, &positions).await?;

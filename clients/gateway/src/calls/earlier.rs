@@ -43,7 +43,7 @@ pub(super) struct CallProgress {
 pub(super) struct Recoveries(Mutex<BTreeMap<JobId, Weak<OnceCell<Result<bool>>>>>);
 
 impl CallProgress {
-    fn none(requests: usize) -> Self {
+    pub(super) fn none(requests: usize) -> Self {
         Self {
             finished: vec![None; requests],
             costs: BTreeMap::new(),

@@ -36,7 +36,7 @@ impl Checks {
         for (at, request) in requests.iter().enumerate() {
             check_request(served, request, at, fields)?;
             if let RequestBody::Generation(generation) = &request.body {
-                self.check_constraint(generation, at, fields).await?;
+                Box::pin(self.check_constraint(generation, at, fields)).await?;
             }
         }
         Ok(())

@@ -73,6 +73,11 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// Its pattern up to the first parameter.
+    pub(super) fn prefix(&self) -> &'static str {
+        self.pattern.split_once('{').map_or(self.pattern, |(prefix, _)| prefix)
+    }
+
     /// Whether it needs no token.
     pub(crate) fn is_public(&self) -> bool {
         matches!(self.handler, Handler::Live | Handler::Ready)

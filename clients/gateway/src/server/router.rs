@@ -18,11 +18,14 @@ pub(super) struct RouteMatch<'a> {
 
 pub(super) fn find<'a>(all: &'a [Route], path: &str) -> RouteMatch<'a> {
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
-    let found =
-        all.iter().find_map(|route| Some((route.pattern, capture(route.pattern, &segments)?)));
+    let path = format!("/{}", segments.join("/"));
+    let decoded = percent_decode_str(&path).decode_utf8_lossy();
+    // Most patterns differ from the path before their first parameter.
+    let mut likely = all.iter().filter(|route| decoded.starts_with(route.prefix()));
+    let found = likely.find_map(|route| Some((route.pattern, capture(route.pattern, &segments)?)));
     let (pattern, parameters) = found.unwrap_or_default();
     let routes = all.iter().filter(|route| route.pattern == pattern).collect();
-    RouteMatch { path: format!("/{}", segments.join("/")), routes, parameters }
+    RouteMatch { path, routes, parameters }
 }
 
 /// The parameters of a pattern; `None` if the segments of a path do not match it.

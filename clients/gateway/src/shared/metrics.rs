@@ -249,12 +249,14 @@ impl Metrics {
 
     /// A request that was resubmitted with higher limits counts once, with its last response.
     pub(crate) fn count_responses(&self, result: &OrderResult) {
+        let completed = self.job_requests.with_label_values(&JobStatus::labels(None));
         for answer in result.answers() {
-            let error = match answer.response() {
-                error @ Response::Error(_) => RequestError::code_of(&error.to_bytes()),
-                _ => None,
-            };
-            self.job_requests.with_label_values(&JobStatus::labels(error)).inc();
+            if let error @ Response::Error(_) = answer.response() {
+                let code = RequestError::code_of(&error.to_bytes());
+                self.job_requests.with_label_values(&JobStatus::labels(code)).inc();
+            } else {
+                completed.inc();
+            }
         }
     }
 }
