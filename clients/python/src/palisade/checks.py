@@ -7,19 +7,19 @@ here, because the gateway sees a block of them at a time.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import count, repeat
 from typing import Any
 
-from palisade.columnar import FrameRow
+from palisade.columnar import Columns
 from palisade.deadline import Deadline
 from palisade.errors import BadRowError, BadRowsError, PalisadeError
 from palisade.gateway import Response
 from palisade.inputs import Items, ManyInputs, items_of
-from palisade.jobs import Jobs, Terms, Worded
+from palisade.jobs import Jobs, RequestList, Terms, Worded
 from palisade.models import Model, arrays_for
 from palisade.references import (
     ONE_EACH,
@@ -54,8 +54,10 @@ class Checked:
     """It is empty if the input has a place for one, but nothing in it."""
     request: Worded | None = None
     """For a text or a row."""
-    arrays: dict[str, Array] | None = None
+    row: int = 0
+    """Its position in `request`, if that is `Columns`."""
     size_bytes: int = 0
+    arrays: dict[str, Array] | None = None
     error: BadRowError | None = None
 
     def refuse(self, cause: str, hint: str = "") -> None:
@@ -121,9 +123,9 @@ class Checker:
 
     def _as_columns(self, items: Items, position: int) -> Iterator[Checked] | None:
         """`None` unless these are rows of a frame, and can all stay in its columns."""
-        first = items.inputs[0]
+        columns = items.inputs
         # Columns have no place for options.
-        if not isinstance(first, FrameRow) or self.terms.options:
+        if not isinstance(columns, Columns) or self.terms.options:
             return None
         self.deadline.check("the inputs")
         try:
@@ -134,21 +136,24 @@ class Checker:
         # Only a row of its own can fail to encode.
         if not "".join(texts).isprintable():
             return None
-        sizes = [first.columns.row_bytes + len(text) for text in texts]
-        rows = items.inputs
-        return map(Checked, count(position), items.labels, references, rows, repeat(None), sizes)
+        sizes = [columns.row_bytes + len(text) for text in texts]
+        fields = count(position), items.labels, references, repeat(columns), count(), sizes
+        return map(Checked, *fields)
 
     def _one_by_one(self, items: Items, position: int) -> Iterator[Checked]:
-        checked = map(Checked, count(position), items.labels)
-        return map(self._encode, checked, items.inputs, items.all_references())
+        for at, references in enumerate(items.all_references()):
+            yield self._encode(Checked(position + at, items.labels[at]), items, at, references)
 
-    def _encode(self, checked: Checked, inputs: Any, references: tuple[object, ...]) -> Checked:
+    def _encode(
+        self, checked: Checked, items: Items, at: int, references: tuple[object, ...]
+    ) -> Checked:
         self.deadline.check("the inputs")
+        inputs: Any
         try:
-            if isinstance(inputs, FrameRow):
-                inputs, checked.reference = inputs.to_dict(), self.column.one_of(references)
+            if isinstance(items.inputs, Columns):
+                inputs, checked.reference = items.inputs.row(at), self.column.one_of(references)
             else:
-                inputs, checked.reference = self.column.take(inputs, references)
+                inputs, checked.reference = self.column.take(items.inputs[at], references)
             if is_worded(self.model, inputs):
                 checked.request = self.terms.request(self.model, inputs, checked.reference or None)
                 checked.size_bytes = len(checked.request.encode())
@@ -189,9 +194,7 @@ class Checker:
     def _ask(self, block: list[Checked]) -> Future[Response] | None:
         if not (sent := _for_gateway(block)):
             return None
-        requests = [it.request for it in sent if it.request]
-        references = [it.reference for it in sent]
-        return self.jobs.check(self.terms.list_body(self.model, requests, references, {}))
+        return self.jobs.check(self.terms.list_body(self.model, request_list(sent), {}))
 
     def _answered(self, block: list[Checked], answer: Future[Response] | None) -> list[Checked]:
         if answer is not None:
@@ -215,8 +218,14 @@ def good_of(
         yield from (each for each in block if not each.error)
 
 
+def request_list(inputs: Sequence[Checked]) -> RequestList:
+    """All inputs must be texts or rows."""
+    requests = [it.request for it in inputs if it.request is not None]
+    return RequestList(requests, [it.row for it in inputs], [it.reference for it in inputs])
+
+
 def _for_gateway(block: list[Checked]) -> list[Checked]:
-    return [it for it in block if it.request and not it.error]
+    return [it for it in block if it.request is not None and not it.error]
 
 
 def _check_references(block: list[Checked], seen: SeenReferences) -> None:

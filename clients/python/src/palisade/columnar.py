@@ -6,11 +6,10 @@ A dictionary and its JSON for each row would take longer than everything else th
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from itertools import groupby, repeat
-from operator import attrgetter
+from itertools import groupby
+from operator import itemgetter
 from typing import Any
 
 import numpy as np
@@ -45,35 +44,28 @@ class Columns:
         text_bytes = len(encode_json(self.others).encode())
         self.row_bytes = _ROW_BYTES + _CELL_BYTES * len(self.names) + text_bytes // count
 
-    def rows(self) -> list[FrameRow]:
-        return list(map(FrameRow, repeat(self), range(self.numbers.shape[1])))
+    def __len__(self) -> int:
+        return int(self.numbers.shape[1])
 
-
-@dataclass(slots=True)
-class FrameRow:
-    columns: Columns
-    at: int
-
-    def to_dict(self) -> Row:
-        others = self.columns.others
-        numbers = iter(self.columns.numbers[:, self.at].tolist())
+    def row(self, at: int) -> Row:
+        numbers = iter(self.numbers[:, at].tolist())
         return {
-            name: others[name][self.at] if name in others else next(numbers)
-            for name in self.columns.names
+            name: self.others[name][at] if name in self.others else next(numbers)
+            for name in self.names
         }
 
 
 def encode_frame(
-    rows: Sequence[FrameRow], references: Sequence[str | None]
+    rows: Iterable[tuple[Columns, int]], references: Sequence[str | None]
 ) -> tuple[str, bytes] | None:
     """Returns the JSON of a `frame` for the gateway, and the numbers that follow it.
 
     It is `None` unless all rows have the same names and kinds of columns.
     """
-    runs = [(it, [row.at for row in run]) for it, run in groupby(rows, attrgetter("columns"))]
+    runs = [(it, [at for _, at in run]) for it, run in groupby(rows, itemgetter(0))]
     if len({(columns.names, *columns.others) for columns, _ in runs}) > 1:
         return None
-    first = rows[0].columns
+    first, _ = runs[0]
     described: dict[str, dict[str, Any]] = {name: {"name": name} for name in first.names}
     for name in first.others:
         described[name]["values"] = [it.others[name][at] for it, chosen in runs for at in chosen]

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from palisade.amount import Amount
-from palisade.checks import LIST_BYTES_MAX, Checked
+from palisade.checks import LIST_BYTES_MAX, Checked, request_list
 from palisade.errors import JobError, PalisadeError
 from palisade.jobs import Job, JobPart, Order, Terms
 from palisade.models import Model, arrays_for
@@ -66,15 +66,16 @@ def groups_of(
 
 def _group(model: Model, inputs: Sequence[Checked], per_list: int, terms: Terms) -> Group:
     positions = [each.position for each in inputs]
-    references = [each.reference for each in inputs]
-    requests = [each.request for each in inputs if each.request]
+    first = inputs[0]
+    if first.arrays is None:
+        listed = request_list(inputs)
+        if per_list > 1:
+            return Group(terms.order_of_list(model, listed, first.position), positions)
+        (request,) = terms.as_json(model, listed)
+        return Group(terms.order_of_request(model, request, first.reference), positions)
+    if len(inputs) == 1:
+        return Group(terms.order(model, first.arrays, first.reference), positions)
     arrays = [each.arrays for each in inputs if each.arrays is not None]
-    if requests and per_list > 1:
-        return Group(terms.order_of_list(model, requests, references, positions[0]), positions)
-    if requests:
-        return Group(terms.order_of_request(model, requests[0], references[0]), positions)
-    if len(arrays) == 1:
-        return Group(terms.order(model, arrays[0], references[0]), positions)
     columns = {name: [each[name] for each in arrays] for name in arrays[0]}
     try:
         joined = arrays_for(model, {name: np.concatenate(it) for name, it in columns.items()})

@@ -22,16 +22,16 @@ ManyInputs = Iterable[Inputs] | Frame
 class Items:
     """Consecutive inputs, as the caller has given them: some rows of a frame, or any one input."""
 
-    inputs: Sequence[Any]
+    inputs: Columns | list[Any]
     labels: Sequence[object] = (None,)
     """The label of each in the index of pandas, or `None`."""
     references: Sequence[Sequence[object]] = ()
     """What the argument `references` or the index gives each, as a column, if there is any."""
     own_references: Sequence[Sequence[object]] = ()
-    """The columns with references, if the inputs are of the type `FrameRow`, which lacks them."""
+    """The columns with references, if the inputs are `Columns`, which lack them."""
 
     def all_references(self) -> Iterator[tuple[object, ...]]:
-        """Those of each input. One that is no `FrameRow` may have a further one inside."""
+        """Those of each input. One that is not in `Columns` may have a further one inside."""
         columns = [*self.references, *self.own_references]
         return zip(*columns, strict=True) if columns else repeat((), len(self.inputs))
 
@@ -70,7 +70,7 @@ def _flatten(model: Model, inputs: Any, column: ReferenceColumn) -> Iterator[Ite
         return
     if _is_matrix_for(model, inputs):
         for cells in slices_of(inputs):
-            rows = Columns(dict(zip(model._columns, cells, strict=True)), len(cells[0])).rows()
+            rows = Columns(dict(zip(model._columns, cells, strict=True)), len(cells[0]))
             yield Items(rows, [None] * len(rows))
         return
     # For the other models, a Series is one row or one array.
@@ -114,7 +114,7 @@ def _rows(model: Model, frame: Any, names: list[str], column: ReferenceColumn) -
             # Only the rows with such a text are refused.
             yield from (Items([record]) for record in records_in(names, cells))
         else:
-            yield Items(columns.rows(), own_references=holders)
+            yield Items(columns, own_references=holders)
 
 
 def _paired(parts: Iterator[Items], references: Iterable[Reference]) -> Iterator[Items]:

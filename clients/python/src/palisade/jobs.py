@@ -11,12 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from palisade import tensors
 from palisade.arguments import Money, count, upal
-from palisade.columnar import FrameRow, encode_frame
+from palisade.columnar import Columns, encode_frame
 from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
 from palisade.gateway import Gateway, PrivateGateway, Response
@@ -26,8 +26,8 @@ from palisade.requests import encode_json, is_worded, worded_request
 from palisade.results import Outcome, Result, as_earlier, read_outcomes
 
 PriorityFee = Money | None
-Worded = str | FrameRow
-"""The JSON of a text or a row, or a row that is still in its columns."""
+Worded = str | Columns
+"""The JSON of a text or a row, or the columns in which a row still is."""
 _UNFINISHED_MAX = 1_024
 # How long a request is repeated while no node takes connections, as during a restart.
 _RECONNECT_SECONDS = 10
@@ -47,6 +47,15 @@ class Order:
     is_list: bool = False
     again: bool = False
     """Whether cases that have a recorded answer are decided anew."""
+
+
+class RequestList(NamedTuple):
+    """It has no object for each request, which the garbage collector would have to visit."""
+
+    requests: Sequence[Worded]
+    rows: Sequence[int]
+    """The position of each request in its `Columns`, if it is one of their rows."""
+    references: Sequence[str | None]
 
 
 class Terms:
@@ -91,40 +100,28 @@ class Terms:
         """Returns the JSON for a text or a row."""
         return encode_json(worded_request(model, inputs, self._with(reference)))
 
-    def order_of_request(self, model: Model, request: Worded, reference: str | None) -> Order:
-        body = _body(model, self._fields, f'"request":{self._json(model, request, reference)}')
+    def order_of_request(self, model: Model, request: str, reference: str | None) -> Order:
+        body = _body(model, self._fields, f'"request":{request}')
         return Order(body, self._prices, [reference], again=self._again)
 
-    def order_of_list(
-        self,
-        model: Model,
-        requests: Sequence[Worded],
-        references: Sequence[str | None],
-        offset: int,
-    ) -> Order:
+    def order_of_list(self, model: Model, listed: RequestList, offset: int) -> Order:
         """`offset` is the position of the first request among all inputs."""
-        body = self.list_body(model, requests, references, {**self._fields, "offset": offset})
-        return Order(body, self._prices, references, is_list=True, again=self._again)
+        body = self.list_body(model, listed, {**self._fields, "offset": offset})
+        return Order(body, self._prices, listed.references, is_list=True, again=self._again)
 
-    def list_body(
-        self,
-        model: Model,
-        requests: Sequence[Worded],
-        references: Sequence[str | None],
-        fields: Mapping[str, Any],
-    ) -> bytes:
+    def list_body(self, model: Model, listed: RequestList, fields: Mapping[str, Any]) -> bytes:
         """Returns a list as the gateway takes it, to check or to run it."""
-        rows = [each for each in requests if isinstance(each, FrameRow)]
-        if len(rows) == len(requests) and (encoded := encode_frame(rows, references)):
+        frames = [each for each in listed.requests if isinstance(each, Columns)]
+        if len(frames) == len(listed.requests) and (
+            encoded := encode_frame(zip(frames, listed.rows, strict=True), listed.references)
+        ):
             frame, numbers = encoded
             return b"\n".join([_body(model, fields, f'"frame":{frame}'), numbers])
-        listed = (self._json(model, *each) for each in zip(requests, references, strict=True))
-        return _body(model, fields, f'"requests":[{",".join(listed)}]')
+        return _body(model, fields, f'"requests":[{",".join(self.as_json(model, listed))}]')
 
-    def _json(self, model: Model, request: Worded, reference: str | None) -> str:
-        if isinstance(request, str):
-            return request
-        return self.request(model, request.to_dict(), reference)
+    def as_json(self, model: Model, listed: RequestList) -> Iterator[str]:
+        for each, at, reference in zip(*listed, strict=True):
+            yield each if isinstance(each, str) else self.request(model, each.row(at), reference)
 
     def _with(self, reference: str | None) -> Mapping[str, Any]:
         return self.options if reference is None else {**self.options, "reference": reference}

@@ -11,6 +11,8 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Literal
 
+import numpy as np
+
 from palisade import private_files, tensors
 from palisade.amount import Amount
 from palisade.arguments import PathLike, absolute
@@ -353,9 +355,11 @@ def _read_list(
     """The newly decided requests share the cost equally, and the first has the model's price."""
     document = response.document
     receipts = document["receipts"]
-    answers = document["answers"]
+    # Two lists for each request would live long enough to cause full garbage collections.
+    answers = np.array(document.pop("answers"), np.int64)
+    warned = {at: _read_warnings(it) for at, it in enumerate(document.pop("warnings")) if it}
     jobs = [_read_proof(receipt, b"", None) for receipt in receipts]
-    ends = accumulate((length for answer in answers for length in answer[2:]), initial=0)
+    ends = accumulate(answers[:, 2:].ravel().tolist(), initial=0)
     parts = [bytes(response.binary[start:end]) for start, end in pairwise(ends)]
     earlier = document["earlier"]
     # A call can have paid for a failed attempt, and then have found that another has answered all.
@@ -365,7 +369,7 @@ def _read_list(
     costs = dict(zip(payers, shares, strict=True))
     model_price = _model_price(submitted, receipts)
     errors = {int(at): detail for at, detail in document["errors"].items()}
-    for at, (job, index, _, _) in enumerate(answers):
+    for at, (job, index) in enumerate(zip(*answers[:, :2].T.tolist(), strict=True)):
         encoded = parts[2 * at]
         request = index, references[at], parts[2 * at + 1]
         cost = costs.get(at, _FREE)
@@ -379,12 +383,11 @@ def _read_list(
             error.model_deposit = deposit
             yield error
             continue
-        listed = document["warnings"][at]
         # Only the elements of tensors follow a line feed.
-        if listed or fee or deposit or b"\n" in encoded:
+        if at in warned or fee or deposit or b"\n" in encoded:
             proof = jobs[job]._of_request(*request)
-            warned = _read_warnings(listed)
-            yield Result(*_read_answer(encoded), proof, cost, fee, deposit, earlier[at], warned)
+            own = warned.get(at, {})
+            yield Result(*_read_answer(encoded), proof, cost, fee, deposit, earlier[at], own)
         else:
             yield _ListedResult.of(encoded, jobs[job], request, cost, earlier=earlier[at])
 
