@@ -160,7 +160,7 @@ fn treats_rows_apart(node: &GraphNode, inputs: &[Option<Tensor>]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{TestNode, graph, model, node};
+    use crate::testing::{TestNode, node};
     use crate::{Dtype, proto};
 
     const ROWS: usize = 4;
@@ -193,8 +193,7 @@ mod tests {
             let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
             constant(name, &[i64::try_from(numbers.len()).unwrap()], Dtype::I64, bytes.collect())
         };
-        let mut graph = graph("x", vec![node.wired(inputs, "y")], "y");
-        graph.initializer = vec![
+        let constants = vec![
             floats("scalar", &[]),
             floats("line", &[4]),
             floats("column", &[4, 1]),
@@ -206,7 +205,7 @@ mod tests {
             ints("lines", &[-1, 4]),
             ints("pairs", &[-1, 2]),
         ];
-        model(graph, Vec::new()).unwrap()
+        node.model_with(inputs, constants).unwrap()
     }
 
     fn stack_of(model: &Model) -> Option<Stack> {

@@ -169,6 +169,17 @@ impl TestNode {
         )
     }
 
+    /// A model of this node, whose `inputs` name the model's input `x` or one of the constants.
+    pub(crate) fn model_with(
+        self,
+        inputs: &str,
+        constants: Vec<proto::TensorProto>,
+    ) -> Result<Model> {
+        let Self { opset, ml_opset, .. } = self;
+        let graph = graph("x", vec![self.wired(inputs, "y")], "y");
+        load(proto::GraphProto { initializer: constants, ..graph }, Vec::new(), opset, ml_opset)
+    }
+
     /// Moves the node to the domain `ai.onnx.ml`.
     pub(crate) fn ml(self) -> Self {
         self.domain("ai.onnx.ml")
