@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pickle
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -116,6 +118,15 @@ def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_
         assert proven.response == results[at].response == client.run(model, FRAME.iloc[at]).response
         net.run("verify", file, f"--checkpoint={net.url}", "--model=rows", "--rerun")
     assert client.job(proof.id).result().response == results[-1].response
+
+
+def test_a_result_that_nobody_has_read_is_copied_whole(client: Client, model: Model) -> None:
+    result = client.map(model, FRAME[:3], references=["copy 0", "copy 1", "copy 2"])[2]
+    copy = pickle.loads(pickle.dumps(result))
+    assert copy == replace(result) == result
+    assert (copy.reference, copy.outputs, copy.warnings, copy.model_fee) == ("copy 2", {}, {}, 0)
+    assert copy.labels == client.run(model, FRAME.iloc[2]).labels
+    assert not hasattr(copy, "label")
 
 
 def test_a_map_that_timed_out_is_paid_once(net: Net, client: Client, model: Model) -> None:

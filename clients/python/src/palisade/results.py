@@ -6,10 +6,9 @@ import json
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 from itertools import accumulate, pairwise
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
@@ -23,6 +22,8 @@ from palisade.references import file_stem
 from palisade.tensors import Array
 
 _FREE = Amount(0)
+_RequestPart = tuple[int, str | None, bytes]
+"""The arguments of `JobProof._of_request`."""
 _decode = json.JSONDecoder().raw_decode
 
 
@@ -218,6 +219,48 @@ class Result(Answer):
     warnings: dict[str, str]
     """What the recipient of its proof is warned of: the message for each code. Usually empty."""
 
+    # The bytes of a response that is decoded only when it is read. This is no field.
+    _encoded = b""
+
+    @classmethod
+    def _of_bytes(
+        cls, encoded: bytes, job: JobProof, request: _RequestPart, cost: Amount, *, earlier: bool
+    ) -> Result:
+        """A result without tensors, warnings or a model's price, whose other fields are made later.
+
+        The garbage collector would take longer to visit the decoded objects of a large batch than
+        everything else that happens to them.
+        """
+        result = object.__new__(cls)
+        assign = object.__setattr__
+        assign(result, "_encoded", encoded)
+        assign(result, "_job", job)
+        assign(result, "_request", request)
+        assign(result, "cost", cost)
+        assign(result, "earlier", earlier)
+        return result
+
+    def _make_field(self, name: str) -> object:
+        value: object
+        if name == "response":
+            value = self._decoded()
+        elif name == "proof":
+            value = vars(self)["_job"]._of_request(*vars(self)["_request"])
+        elif name in ("outputs", "warnings"):
+            value = {}
+        elif name in ("model_fee", "model_deposit"):
+            value = _FREE
+        else:
+            raise AttributeError(f"'Result' object has no attribute {name!r}", name=name, obj=self)
+        return vars(self).setdefault(name, value)
+
+    # With this, a type checker would accept any attribute.
+    if not TYPE_CHECKING:
+        __getattr__ = _make_field
+
+    def _decoded(self) -> dict[str, Any]:
+        return _decode(self._encoded.decode())[0] if self._encoded else self.response
+
     @property
     def reference(self) -> str | None:
         """The reference that the request was sent with, such as a case number."""
@@ -240,58 +283,6 @@ class Result(Answer):
         paid = "decided earlier" if self.earlier else f"{self.cost}{push if self.model_fee else ''}"
         warned = "".join(f"; warning: {code}" for code in self.warnings)
         return printable(f"Result({shown}; {paid}{warned})")
-
-
-class _ListedResult(Result):
-    """A result without tensors or warnings, which stays in its bytes until it is read.
-
-    The garbage collector would take longer to visit the decoded objects of a large batch than
-    everything else that happens to them. `dataclasses.replace` gives one that is decoded.
-    """
-
-    _encoded = b""
-    _job: JobProof
-    _request: tuple[int, str | None, bytes]
-    """The arguments of `JobProof._of_request`."""
-    model_fee = _FREE
-    model_deposit = _FREE
-
-    @classmethod
-    def of(
-        cls,
-        encoded: bytes,
-        job: JobProof,
-        request: tuple[int, str | None, bytes],
-        cost: Amount,
-        *,
-        earlier: bool,
-    ) -> Result:
-        result = object.__new__(cls)
-        result._encoded = encoded
-        result._job = job
-        result._request = request
-        object.__setattr__(result, "cost", cost)
-        object.__setattr__(result, "earlier", earlier)
-        return result
-
-    @cached_property
-    def response(self) -> dict[str, Any]:
-        return self._decoded()
-
-    @cached_property
-    def outputs(self) -> dict[str, Array]:
-        return {}
-
-    @cached_property
-    def warnings(self) -> dict[str, str]:
-        return {}
-
-    @cached_property
-    def proof(self) -> JobProof:
-        return self._job._of_request(*self._request)
-
-    def _decoded(self) -> dict[str, Any]:
-        return _decode(self._encoded.decode())[0] if self._encoded else self.response
 
 
 Outcome = Result | JobError
@@ -389,7 +380,7 @@ def _read_list(
             own = warned.get(at, {})
             yield Result(*_read_answer(encoded), proof, cost, fee, deposit, earlier[at], own)
         else:
-            yield _ListedResult.of(encoded, jobs[job], request, cost, earlier=earlier[at])
+            yield Result._of_bytes(encoded, jobs[job], request, cost, earlier=earlier[at])
 
 
 def _read_warnings(listed: Sequence[Mapping[str, str]]) -> dict[str, str]:
