@@ -287,7 +287,7 @@ fn broken_models_end_in_a_signed_outcome() {
         assert_eq!(job.reason.map(FailureReason::name), Some(outcome), "{name}: {job:?}");
         let reward = net.seat_reward(job, files.bundle.len());
         for seat in &job.seats {
-            assert_eq!(seat.answer, job.answer, "{name}");
+            assert_eq!(seat.answer, job.answer, "{name}: {job:?}");
             assert_eq!(seat.paid.0, reward, "{name}: {seat:?}");
         }
     }
