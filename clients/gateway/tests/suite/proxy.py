@@ -28,7 +28,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
             is_queued = self.server.queues_jobs and (self.command, self.path) == ("POST", "/v1/jobs")
             path = self.path + ("?on_shortage=wait" if is_queued else "")
             request = self.server.client.build_request(self.command, path, headers=self.headers.items(), content=body)
-            answer = self.upstream.send(request)
+            try:
+                answer = self.upstream.send(request)
+            except (httpx.RemoteProtocolError, httpx.ReadError, httpx.WriteError):
+                # A node with many connections closes idle ones, and the request may have been on its way.
+                answer = self.upstream.send(request)
             own_headers.update((name, value) for name, value in answer.headers.items() if "palisade" in name)
             return answer.status_code, answer.content
 
