@@ -27,8 +27,8 @@ use crate::jobs::text;
 use crate::output::{Format, from_error};
 
 /// A job takes a few blocks however small it is, so validators need many at once to stay busy. Each takes up
-/// to about 20 MiB here.
-const BATCHES_AT_ONCE: usize = 8;
+/// to about 30 MiB here.
+const BATCHES_AT_ONCE: usize = 6;
 
 /// The members of the JSON output that follow `results`.
 #[derive(Serialize)]
