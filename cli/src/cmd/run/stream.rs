@@ -27,7 +27,7 @@ use crate::jobs::text;
 use crate::output::{Format, from_error};
 
 /// A job takes a few blocks however small it is, so validators need many at once to stay busy. Each takes up
-/// to about 30 MiB here.
+/// to about 20 MiB here, and a file of a million rows must stay below 256 MiB.
 const BATCHES_AT_ONCE: usize = 6;
 
 /// The members of the JSON output that follow `results`.
