@@ -254,7 +254,7 @@ class Result(Answer):
             raise AttributeError(f"'Result' object has no attribute {name!r}", name=name, obj=self)
         return vars(self).setdefault(name, value)
 
-    # With this, a type checker would accept any attribute.
+    # A type checker that saw `__getattr__` would accept any misspelt attribute.
     if not TYPE_CHECKING:
         __getattr__ = _make_field
 
