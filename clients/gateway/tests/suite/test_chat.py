@@ -33,12 +33,12 @@ def ask(gateway, model=TINY, messages=HELLO, **parameters):
 
 def test_a_typed_verdict_reaches_the_browser_with_its_confidence_and_case(gateway, smollm, in_browser):
     messages = [{"role": "user", "content": CLAIM}]
-    verdict = gateway.openai.chat.completions.parse(model=CHAT, messages=messages, response_format=Verdict, logprobs=True, metadata={"case": "2027-114"})
+    verdict = gateway.openai.chat.completions.parse(model=CHAT, messages=messages, response_format=Verdict, logprobs=True, metadata={"case": "2027-115"})
     (choice,) = verdict.choices
     assert b"".join(bytes(token.bytes) for token in choice.logprobs.content).decode() == choice.message.content
     assert all(token.logprob <= 0 and token.top_logprobs == [] for token in choice.logprobs.content)
     shown = in_browser(gateway.proof(verdict.id), model=smollm["root"])
-    assert all(text in shown.text() for text in (CLAIM, choice.message.parsed.reason, "2027-114", "%"))
+    assert all(text in shown.text() for text in (CLAIM, choice.message.parsed.reason, "2027-115", "%"))
     proven = gateway.proven(verdict.id)[1]["logprobs"]["answer"]
     assert [token["logprob"] for token in proven] == pytest.approx([token.logprob for token in choice.logprobs.content])
     for echoed in (choice.message, choice.message.model_dump(warnings=False)):

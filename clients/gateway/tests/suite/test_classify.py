@@ -251,9 +251,9 @@ def test_proofs_show_decisions_in_words(gateway, auditor, reranker):
         (TAGGER, f"/models/{TAGGER}", {"inputs": NEWS}, ["PER", "Merkel"]),
         ("reranker", "/v2/rerank", {"model": "reranker", "query": QUERY, "documents": DOCUMENTS, "top_n": 1}, ["Where is Paris", "Bananas"]),
     ]:
-        answer, job = post(gateway, path, **body, metadata={"case": "2027-114"})
+        answer, job = post(gateway, path, **body, metadata={"case": "2027-115"})
         text = auditor.reads(gateway.proof(job), model)
-        assert all(re.search(word, text) for word in [*words, "2027-114"]), text
+        assert all(re.search(word, text) for word in [*words, "2027-115"]), text
         # The tiny tagger has no tokens for 東京.
         assert warnings(auditor.report(gateway.proof(job), model)) == ["shortened_input"] * (model == TAGGER)
     assert f"{100 * answer['results'][0]['relevance_score']:.2f} %" in text
