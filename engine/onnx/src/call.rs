@@ -180,7 +180,7 @@ impl Call<'_> {
         graph: &Subgraph,
         inputs: Vec<Tensor>,
     ) -> Result<Vec<Tensor>> {
-        self.frame.run_subgraph(graph, inputs)
+        self.frame.enter(graph, inputs)?.run(&graph.graph)
     }
 }
 

@@ -13,11 +13,12 @@ use crate::budget::Budget;
 use crate::error::{ErrorKind, ModelError, Result, unsupported};
 use crate::function::Functions;
 use crate::graph::{Builder, Graph, domain_of};
+use crate::lockstep::run_together;
 use crate::names::NAMES_PER_NODE;
 use crate::nan::canonicalize_nans;
 use crate::operator::{Domain, MICROSOFT_OPSETS, ML_OPSETS, OPSETS};
 use crate::ops::stacked;
-use crate::run::RANK_MAX;
+use crate::run::{Frame, RANK_MAX};
 use crate::samples::SampleSink;
 use crate::weights::Weights;
 use crate::{Dtype, Tensor, proto};
@@ -65,6 +66,24 @@ pub struct ValueInfo {
     pub dtype: Option<Dtype>,
     /// Its shape, if the file declares one.
     pub dims: Option<Vec<Dim>>,
+}
+
+/// One of the runs of [`Model::run_together`].
+pub struct Run<'a> {
+    pub inputs: Vec<Tensor>,
+    pub budget: &'a mut Budget,
+    /// Gets its samples, as in [`Model::run_sampled`].
+    pub sink: &'a mut dyn FnMut(&[u8]),
+    /// Whether it is one step of a loop that the caller runs, such as a token of a language model. All outputs but
+    /// the first are then the loop's state, which may only become inputs of the next step: their NaNs differ between
+    /// processors, because searching a large state at every step would be slow.
+    pub is_step: bool,
+}
+
+impl std::fmt::Debug for Run<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Run").field("budget", &self.budget).finish_non_exhaustive()
+    }
 }
 
 /// A model that was checked and can run.
@@ -149,7 +168,7 @@ impl Model {
     /// # Errors
     /// If the inputs do not match the model, a node fails, or the budget is exhausted.
     pub fn run(&self, inputs: Vec<Tensor>, budget: &mut Budget) -> Result<Vec<Tensor>> {
-        let outputs = self.run_into(inputs, budget, None)?;
+        let outputs = self.start(inputs, budget, None)?.run(&self.graph)?;
         outputs.into_iter().map(|output| finish(output, budget)).collect()
     }
 
@@ -166,13 +185,12 @@ impl Model {
         sink: &mut dyn FnMut(&[u8]),
     ) -> Result<Vec<Tensor>> {
         let sink = RefCell::new(sink);
-        let outputs = self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))?;
+        let sink = |bytes: &[u8]| (sink.borrow_mut())(bytes);
+        let outputs = self.start(inputs, budget, Some(&sink))?.run(&self.graph)?;
         outputs.into_iter().map(|output| finish(output, budget)).collect()
     }
 
-    /// As [`Model::run_sampled`], for one step of a loop that the caller runs, such as a token of a language
-    /// model. All outputs but the first are the loop's state, which may only become inputs of the next step:
-    /// their NaNs differ between processors, because searching a large state at every step would be slow.
+    /// As [`Model::run_sampled`], for [a step](Run::is_step) of a loop.
     ///
     /// # Errors
     /// As [`Model::run`].
@@ -182,19 +200,41 @@ impl Model {
         budget: &mut Budget,
         sink: &mut dyn FnMut(&[u8]),
     ) -> Result<Vec<Tensor>> {
-        let sink = RefCell::new(sink);
-        let outputs = self.run_into(inputs, budget, Some(&|bytes| (sink.borrow_mut())(bytes)))?;
-        let mut outputs = outputs.into_iter();
-        let first = outputs.next().map(|output| finish(output, budget)).transpose()?;
-        Ok(first.into_iter().chain(outputs).collect())
+        self.run_together(vec![Run { inputs, budget, sink, is_step: true }]).remove(0)
     }
 
-    fn run_into(
+    /// Does several runs at once, so that products read their weights only once. Each has the outputs or the error,
+    /// the samples and the fuel that it would have alone. They take the memory of all their budgets together, and the
+    /// threads of the first.
+    #[must_use]
+    pub fn run_together(&self, runs: Vec<Run<'_>>) -> Vec<Result<Vec<Tensor>>> {
+        let mut all_inputs = Vec::with_capacity(runs.len());
+        let mut parts = Vec::with_capacity(runs.len());
+        for Run { inputs, budget, sink, is_step } in runs {
+            let sink = RefCell::new(sink);
+            all_inputs.push(inputs);
+            parts.push((&*budget, move |bytes: &[u8]| (sink.borrow_mut())(bytes), is_step));
+        }
+        let starts = all_inputs.into_iter().zip(&parts);
+        let frames =
+            starts.map(|(inputs, (budget, sink, _))| self.start(inputs, budget, Some(sink)));
+        let results = run_together(&self.graph, frames.collect()).into_iter().zip(&parts);
+        let results = results.map(|(outputs, (budget, _, is_step))| {
+            let finish = |(at, output)| match *is_step && at > 0 {
+                true => Ok(output),
+                false => finish(output, budget),
+            };
+            outputs?.into_iter().enumerate().map(finish).collect()
+        });
+        results.collect()
+    }
+
+    fn start<'a>(
         &self,
         inputs: Vec<Tensor>,
-        budget: &Budget,
-        samples: SampleSink<'_>,
-    ) -> Result<Vec<Tensor>> {
+        budget: &'a Budget,
+        samples: SampleSink<'a>,
+    ) -> Result<Frame<'a>> {
         let bad_input = |why| ModelError::new(ErrorKind::BadInput, why);
         if inputs.len() != self.inputs.len() {
             let expected = self.inputs.len();
@@ -222,7 +262,7 @@ impl Model {
         let live_bytes = inputs.iter().map(Tensor::bytes).fold(0, u64::saturating_add);
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
-        crate::run::run(&self.graph, inputs, budget, samples)
+        Frame::new(&self.graph, inputs, budget, samples)
     }
 }
 

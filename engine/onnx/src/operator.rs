@@ -88,6 +88,10 @@ impl AttributeSpec {
 /// The implementation of an operator: reads its inputs from the [`Call`], returns its outputs in order.
 pub(crate) type OperatorFn = fn(&mut Call<'_>) -> Result<Vec<Tensor>>;
 
+/// Runs one node for several runs at once, with the result that each call would have alone. It returns `None`, and
+/// has charged nothing, if they should run alone.
+pub(crate) type TogetherFn = fn(&[Call<'_>]) -> Option<Vec<Result<Vec<Tensor>>>>;
+
 /// Data that a node derives once for all runs, such as packed weights or decision trees.
 pub(crate) type Prepared = Option<Arc<dyn Any + Send + Sync>>;
 
@@ -168,6 +172,7 @@ pub(crate) struct Operator {
     /// Replaces the node by other nodes when the model is loaded, so `run` is never called.
     pub(crate) expand: Option<ExpandFn>,
     pub(crate) run: OperatorFn,
+    pub(crate) together: Option<TogetherFn>,
 }
 
 /// A row with the defaults: an operator of the default domain with one floating-point input, one output and
@@ -189,6 +194,7 @@ pub(crate) const fn operator(name: &'static str, run: OperatorFn) -> Operator {
         codec: None,
         expand: None,
         run,
+        together: None,
     }
 }
 
@@ -286,6 +292,11 @@ impl Operator {
     pub(crate) const fn pack<T: Stored + Send + Sync + 'static>(mut self, pack: PackFn) -> Self {
         self.pack = Some(pack);
         self.codec = Some(Codec::of::<T>());
+        self
+    }
+
+    pub(crate) const fn together(mut self, together: TogetherFn) -> Self {
+        self.together = Some(together);
         self
     }
 

@@ -20,82 +20,98 @@ const SLOT_MILLIFUEL: u64 = 20 * MILLIFUEL;
 /// Price per output of a graph, for copying its shape and freeing it. A graph can return one value many times.
 const OUTPUT_MILLIFUEL: u64 = 40 * MILLIFUEL;
 
-/// The state of a graph's run while one of its nodes runs.
+/// The state of a graph's run. A node's operator gets it for the budget, and to run subgraphs.
 pub(crate) struct Frame<'a> {
-    values: &'a [Option<Tensor>],
+    values: Vec<Option<Tensor>>,
+    /// What is counted for each slot. The caller has counted the values it passes, so these are outputs of nodes.
+    slot_bytes: Vec<u64>,
+    live_at_start: u64,
+    /// The live bytes between two nodes.
+    live_bytes: u64,
     pub(crate) budget: &'a Budget,
     samples: SampleSink<'a>,
 }
 
-impl Frame<'_> {
-    /// Runs a subgraph of the current node.
-    pub(crate) fn run_subgraph(
-        &self,
-        subgraph: &Subgraph,
-        inputs: Vec<Tensor>,
-    ) -> Result<Vec<Tensor>> {
-        let captured = subgraph.captures.iter().map(|slot| self.values[*slot].clone());
-        let mut values: Vec<_> = inputs.into_iter().map(Some).collect();
-        values.extend(captured);
-        run(&subgraph.graph, values, self.budget, self.samples)
+impl<'a> Frame<'a> {
+    /// `values` fills the first slots: the graph's inputs, then the values that a subgraph captures from the
+    /// enclosing graph.
+    pub(crate) fn new(
+        graph: &Graph,
+        mut values: Vec<Option<Tensor>>,
+        budget: &'a Budget,
+        samples: SampleSink<'a>,
+    ) -> Result<Self> {
+        if values.len() != graph.inputs {
+            let why = format!("the graph takes {} inputs, not {}", graph.inputs, values.len());
+            return Err(bad_model(why));
+        }
+        budget.charge(graph.slots as u64, SLOT_MILLIFUEL)?;
+        budget.charge(graph.outputs.len() as u64, OUTPUT_MILLIFUEL)?;
+        values.resize(graph.slots, None);
+        let live_bytes = budget.live_bytes();
+        let slot_bytes = vec![0; graph.slots];
+        Ok(Self { values, slot_bytes, live_at_start: live_bytes, live_bytes, budget, samples })
     }
-}
 
-/// Runs a graph. `values` fills the first slots: the graph's inputs, then the values that a
-/// subgraph captures from the enclosing graph.
-///
-/// On return, the budget counts the outputs as live, in addition to the memory that was live
-/// before the call.
-pub(crate) fn run(
-    graph: &Graph,
-    mut values: Vec<Option<Tensor>>,
-    budget: &Budget,
-    samples: SampleSink<'_>,
-) -> Result<Vec<Tensor>> {
-    if values.len() != graph.inputs {
-        let why = format!("the graph takes {} inputs, not {}", graph.inputs, values.len());
-        return Err(bad_model(why));
+    /// The frame for a subgraph of the current node.
+    pub(crate) fn enter(&self, subgraph: &Subgraph, inputs: Vec<Tensor>) -> Result<Self> {
+        let captured = subgraph.captures.iter().map(|slot| self.values[*slot].clone());
+        let values = inputs.into_iter().map(Some).chain(captured).collect();
+        Self::new(&subgraph.graph, values, self.budget, self.samples)
     }
-    budget.charge(graph.slots as u64, SLOT_MILLIFUEL)?;
-    budget.charge(graph.outputs.len() as u64, OUTPUT_MILLIFUEL)?;
-    let live_at_start = budget.live_bytes();
-    // The caller has counted the values it passes; only outputs of nodes are counted here.
-    let mut slot_bytes = vec![0; graph.slots];
-    values.resize(graph.slots, None);
-    for node in &graph.nodes {
-        let live = budget.live_bytes();
-        let inputs = node
-            .inputs
-            .iter()
-            .map(|source| source.and_then(|source| read_input(graph, source, &mut values)))
-            .collect();
-        let frame = Frame { values: &values, budget, samples };
-        let outputs = run_node(node, inputs, &frame);
+
+    /// Runs all nodes, and returns the outputs.
+    pub(crate) fn run(mut self, graph: &Graph) -> Result<Vec<Tensor>> {
+        self.run_nodes(graph, &graph.nodes)?;
+        self.finish(graph)
+    }
+
+    pub(crate) fn run_nodes(&mut self, graph: &Graph, nodes: &[GraphNode]) -> Result<()> {
+        nodes.iter().try_for_each(|node| {
+            let inputs = self.take_inputs(graph, node);
+            let outputs = run_node(node, inputs, self);
+            self.store(node, outputs)
+        })
+    }
+
+    pub(crate) fn take_inputs(&mut self, graph: &Graph, node: &GraphNode) -> Vec<Option<Tensor>> {
+        let read = |source: &Option<_>| read_input(graph, (*source)?, &mut self.values);
+        node.inputs.iter().map(read).collect()
+    }
+
+    /// Ends a node: samples and keeps its outputs, and frees what nothing reads after it.
+    pub(crate) fn store(&mut self, node: &GraphNode, outputs: Result<Vec<Tensor>>) -> Result<()> {
+        let claimed = self.budget.live_bytes().saturating_sub(self.live_bytes);
+        let outputs = outputs.and_then(|outputs| check_outputs(outputs, claimed));
         let describe = || format!("{} {:?}", node.operator.name, node.name);
         let outputs = outputs.map_err(|error| error.at(describe))?;
-        let mut live_after = live;
         for (slot, output) in node.outputs.iter().zip(outputs) {
             if let Some(slot) = slot {
-                sample(&output, budget, samples)?;
-                slot_bytes[*slot] = budget.bytes_of(&output)?;
-                live_after += slot_bytes[*slot];
-                values[*slot] = Some(output);
+                sample(&output, self.budget, self.samples)?;
+                self.slot_bytes[*slot] = self.budget.bytes_of(&output)?;
+                self.live_bytes += self.slot_bytes[*slot];
+                self.values[*slot] = Some(output);
             }
         }
         for slot in &node.dead_slots {
-            values[*slot] = None;
-            live_after -= std::mem::take(&mut slot_bytes[*slot]);
+            self.values[*slot] = None;
+            self.live_bytes -= std::mem::take(&mut self.slot_bytes[*slot]);
         }
-        budget.set_live_bytes(live_after);
+        self.budget.set_live_bytes(self.live_bytes);
+        Ok(())
     }
-    let outputs = outputs_of(graph, &values)?;
-    let mut output_bytes = 0_u64;
-    for output in &outputs {
-        output_bytes = output_bytes.saturating_add(budget.bytes_of(output)?);
+
+    /// Returns the outputs. The budget counts them as live, in addition to the memory that was live before the run.
+    pub(crate) fn finish(self, graph: &Graph) -> Result<Vec<Tensor>> {
+        let outputs = outputs_of(graph, &self.values)?;
+        let mut output_bytes = 0_u64;
+        for output in &outputs {
+            output_bytes = output_bytes.saturating_add(self.budget.bytes_of(output)?);
+        }
+        self.budget.set_live_bytes(self.live_at_start);
+        self.budget.claim(output_bytes)?;
+        Ok(outputs)
     }
-    budget.set_live_bytes(live_at_start);
-    budget.claim(output_bytes)?;
-    Ok(outputs)
 }
 
 /// Runs a single node outside of a graph, for constant folding and for a stack.
@@ -104,8 +120,17 @@ pub(crate) fn run_alone(
     inputs: Vec<Option<Tensor>>,
     budget: &Budget,
 ) -> Result<Vec<Tensor>> {
-    let frame = Frame { values: &[], budget, samples: None };
-    run_node(node, inputs, &frame)
+    let live_bytes = budget.live_bytes();
+    let frame = Frame {
+        values: Vec::new(),
+        slot_bytes: Vec::new(),
+        live_at_start: live_bytes,
+        live_bytes,
+        budget,
+        samples: None,
+    };
+    let outputs = run_node(node, inputs, &frame)?;
+    check_outputs(outputs, budget.live_bytes() - live_bytes)
 }
 
 fn run_node(
@@ -113,11 +138,9 @@ fn run_node(
     inputs: Vec<Option<Tensor>>,
     frame: &Frame<'_>,
 ) -> Result<Vec<Tensor>> {
-    let live = frame.budget.live_bytes();
     let mut call = Call { node, inputs, frame };
     call.charge_inputs()?;
-    let outputs = (node.operator.run)(&mut call)?;
-    check_outputs(outputs, frame.budget.live_bytes() - live)
+    (node.operator.run)(&mut call)
 }
 
 fn outputs_of(graph: &Graph, values: &[Option<Tensor>]) -> Result<Vec<Tensor>> {

@@ -6,10 +6,12 @@
 
 use std::ops::Range;
 
-use super::instructions::{Instructions, prefetch, vectorised_with, widest_with};
+use super::instructions::{
+    Instructions, prefetch, vectorised_widest, vectorised_with, widest_with,
+};
 use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, split_panels};
 use super::threads::{share_pieces, threads_for};
-use super::{Matrix, product};
+use super::{Matrix, multiply_stack};
 use crate::Buffer;
 use crate::image::stored;
 
@@ -29,7 +31,7 @@ pub(crate) struct BlockShape {
     pub(crate) columns: usize,
     /// 2, 4 or 8.
     pub(crate) bits: usize,
-    /// Steps per block, a multiple of 16. The last block of a column is padded.
+    /// Steps per block, a power of two from 16 on. The last block of a column is padded.
     pub(crate) block: usize,
 }
 
@@ -126,12 +128,16 @@ impl BlockPanels {
         out.extend(words.flat_map(|words| (words[column % PANEL_WIDTH] ^ flipped).to_le_bytes()));
     }
 
-    /// Writes `left × self` row by row.
-    pub(crate) fn multiply(&self, left: Matrix<'_, f32>, out: &mut [f32], threads: usize) {
-        if left.rows == 1 && left.column_stride == 1 {
-            self.multiply_row(Instructions::best(), &left.data[..left.columns], out, threads);
-        } else {
-            product::write(left, self, out, threads);
+    /// As [`multiply_stack`].
+    pub(crate) fn multiply(
+        &self,
+        left: &[Matrix<'_, f32>],
+        mut out: Vec<&mut [f32]>,
+        threads: usize,
+    ) {
+        match (left, &mut out[..]) {
+            ([left], [out]) => self.multiply_row(Instructions::best(), left.row(0), out, threads),
+            _ => multiply_stack(left, self, out, threads),
         }
     }
 
@@ -215,24 +221,37 @@ impl BlockPanels {
         sums
     }
 
-    /// Writes the weights of one panel, from step `first` on.
+    /// Writes the weights of one panel, from step `first` on. Prefetches those that are `words_ahead` further on.
     #[inline(always)]
     fn dequantize<const BITS: usize, const ZEROS: bool>(
         &self,
         panel: usize,
         first: usize,
+        words_ahead: usize,
         rows: &mut [PanelRow],
     ) {
         let panel = self.panel(panel);
         let per_word = 32 / BITS;
-        for (word, rows) in (first / per_word..).zip(rows.chunks_mut(per_word)) {
-            let block = word * per_word / self.shape.block;
-            prefetch(&panel.words[word], panel.words.len());
-            let zeros = &panel.zeros[block];
-            let scales = &panel.scales[block];
+        let block_shift = self.shape.block.ilog2();
+        let write = |word: usize, rows: &mut [PanelRow]| {
+            let block = (word * per_word) >> block_shift;
+            let words = panel.words[word];
+            prefetch(&panel.words[word], words_ahead);
+            let zeros = panel.zeros[block];
+            let scales = panel.scales[block];
             for (nth, row) in rows.iter_mut().enumerate() {
-                *row = weights::<BITS, ZEROS>(&panel.words[word], nth, zeros, scales);
+                *row = weights::<BITS, ZEROS>(&words, nth, &zeros, &scales);
             }
+        };
+        // Whole words have a loop of their own, whose shifts are constants.
+        let mut words = rows.chunks_exact_mut(per_word);
+        let mut word = first / per_word;
+        for rows in &mut words {
+            write(word, rows);
+            word += 1;
+        }
+        if let rest @ [_, ..] = words.into_remainder() {
+            write(word, rest);
         }
     }
 
@@ -285,9 +304,6 @@ fn interleave<A: Copy, B>(values: &[A], length: usize, convert: impl Fn(A) -> B,
 }
 
 impl Columns for BlockPanels {
-    const IS_PACKED: bool = false;
-
-    #[inline(always)]
     fn panels<'s>(
         &'s self,
         panels: Range<usize>,
@@ -297,8 +313,13 @@ impl Columns for BlockPanels {
         // A block of steps of a product begins at a word.
         debug_assert!(rows.start.is_multiple_of(16));
         let steps = rows.len();
+        let words_ahead = panels.len() * self.shape.words();
         for (panel, scratch) in panels.zip(scratch.chunks_exact_mut(steps + 1)) {
-            by_format!(self.dequantize(panel, rows.start, &mut scratch[..steps]));
+            vectorised_widest(
+                #[inline(always)]
+                |out| by_format!(self.dequantize(panel, rows.start, words_ahead, out)),
+                &mut scratch[..steps],
+            );
         }
         split_panels(scratch, steps)
     }

@@ -1,7 +1,8 @@
 //! Runs code compiled for the vector instructions of the processor, detected at run time.
 //!
 //! [`vectorised`] and its variants call a closure inside a `#[target_feature]` function, so the
-//! compiler vectorises the inlined loops. [`PairSums`] wraps the intrinsics of 8-bit products.
+//! compiler vectorises the inlined loops. [`PairSums`] wraps the intrinsics of 8-bit products, and
+//! [`transposed`] those that move numbers between vectors.
 #![cfg_attr(
     target_arch = "x86_64",
     expect(unsafe_code, reason = "no safe way to call code for a processor found at run time")
@@ -64,6 +65,42 @@ pub(super) fn prefetch<T>(element: &T, ahead: usize) {
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = address;
+}
+
+/// Exchanges rows and columns. The compiler does not find these shuffles by itself. Call it within [`vectorised`].
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+pub(super) fn transposed(rows: [[f32; 8]; 8]) -> [[f32; 8]; 8] {
+    use std::arch::x86_64::{__m256, _mm256_unpackhi_ps, _mm256_unpacklo_ps};
+
+    assert!(Instructions::Avx2.is_available(), "the engine needs a processor with avx2");
+    // Each vector gets a half of two rows, so that the rest happens within halves.
+    let halves: [[[f32; 4]; 2]; 8] = zerocopy::transmute!(rows);
+    let paired: [[[f32; 4]; 2]; 8] =
+        std::array::from_fn(|at| [halves[at % 4][at / 4], halves[at % 4 + 4][at / 4]]);
+    let mut vectors: [[__m256; 4]; 2] = zerocopy::transmute!(paired);
+    for group in &mut vectors {
+        // Interleaving twice transposes 4 × 4.
+        for _ in 0..2 {
+            let [a, b, c, d] = *group;
+            // SAFETY: the assertion above checked for AVX2.
+            *group = unsafe {
+                [
+                    _mm256_unpacklo_ps(a, c),
+                    _mm256_unpackhi_ps(a, c),
+                    _mm256_unpacklo_ps(b, d),
+                    _mm256_unpackhi_ps(b, d),
+                ]
+            };
+        }
+    }
+    zerocopy::transmute!(vectors)
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+#[inline(always)]
+pub(super) fn transposed(rows: [[f32; 8]; 8]) -> [[f32; 8]; 8] {
+    std::array::from_fn(|column| std::array::from_fn(|row| rows[row][column]))
 }
 
 /// Sixteen i32 accumulators for 8-bit products. They use `pmaddwd` through intrinsics, because the compiler does not
@@ -247,6 +284,16 @@ compiled_for! {
     pub(crate) vectorised_with: Instructions::Avx2, "avx2,fma";
     /// As [`vectorised_with`], for 512-bit vectors; panics without [`Instructions::Avx512`].
     pub(super) widest_with: Instructions::Avx512, "avx2,fma,avx512f,avx512vl,avx512bw,avx512dq";
+}
+
+/// As [`vectorised_with`], for the widest vectors of this processor. It compiles `f` twice, so it is for loops that
+/// compute much for each element.
+#[inline]
+pub(crate) fn vectorised_widest<A, R>(f: impl Fn(A) -> R, argument: A) -> R {
+    match Instructions::Avx512.is_available() {
+        true => widest_with(f, argument),
+        false => vectorised_with(f, argument),
+    }
 }
 
 /// As [`vectorised_with`], for a closure without an argument. Keep the closure short: the compiler

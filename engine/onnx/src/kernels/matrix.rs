@@ -1,6 +1,8 @@
 //! Strided matrix views, the operands of the matrix product kernels. Transposing a view only swaps
 //! its strides and copies no elements.
 
+use std::ops::Range;
+
 /// A view of a matrix: element (r, c) is `data[r * row_stride + c * column_stride]`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Matrix<'a, T> {
@@ -17,6 +19,19 @@ impl<'a, T: Copy> Matrix<'a, T> {
         let row_stride = columns;
         let column_stride = 1;
         Self { data, rows, columns, row_stride, column_stride }
+    }
+
+    /// A row whose elements are adjacent.
+    #[inline(always)]
+    pub(super) fn row(self, at: usize) -> &'a [T] {
+        // A matrix without columns has no elements, whatever its strides are.
+        &self.data.get(at * self.row_stride..).unwrap_or_default()[..self.columns]
+    }
+
+    /// The view of some rows, of which there is at least one.
+    #[inline(always)]
+    pub(super) fn rows_in(self, rows: Range<usize>) -> Self {
+        Self { data: &self.data[rows.start * self.row_stride..], rows: rows.len(), ..self }
     }
 
     /// The transposed view of the same elements.

@@ -3,8 +3,8 @@
 //!
 //! In matrix products, each vector lane holds a different output element. Reductions use eight
 //! accumulators on every processor (`sum`). So neither the vector width nor the number of threads
-//! changes a result. The compiler vectorises plain loops: on x86-64 for AVX2, and the innermost
-//! loops of products also for AVX-512. Only quantised products use intrinsics. All `unsafe` code of the
+//! changes a result. The compiler vectorises plain loops: on x86-64 for AVX2, and those that
+//! compute most also for AVX-512. Only quantised products and transposing use intrinsics. All `unsafe` code of the
 //! crate is in `instructions`, `blockwise_avx2` and `pool`.
 //!
 //! Terms, for `out[i][j] = Σ left[i][k] · right[k][j]`: a step is one index k of the inner dimension, a strip is a few
@@ -18,6 +18,8 @@ mod blockwise_avx2;
 mod byte_panels;
 mod byte_product;
 mod byte_strips;
+mod filters;
+mod head;
 mod instructions;
 mod lines;
 mod matrix;
@@ -30,6 +32,7 @@ mod sum;
 mod tests;
 mod threads;
 mod tile;
+mod transpose;
 mod windows;
 
 pub(crate) use attention::{QUERIES_PER_TILE, Query, QueryTile};
@@ -37,12 +40,14 @@ pub(crate) use blockwise::{BlockPanels, BlockShape};
 pub(crate) use byte_panels::{Byte, BytePanels, ByteRow, byte_rows, pack_bytes, scratch_rows};
 pub(crate) use byte_product::{ByteProduct, ConvertSums};
 pub(crate) use byte_strips::{ByteStrips, subtract_zero_point};
-pub(crate) use instructions::{Instructions, vectorised, vectorised_with};
+pub(crate) use filters::{Filters, Lanes, convolve};
+pub(crate) use head::Head;
+pub(crate) use instructions::{Instructions, vectorised, vectorised_widest, vectorised_with};
 pub(crate) use lines::{change_lines, read_lines};
 pub(crate) use matrix::Matrix;
 pub(crate) use matrix_element::{MatrixElement, multiply};
-pub(crate) use packed::{AlignedRows, Panels, Strips, padded_multiplications};
-pub(crate) use product::{convolve, multiply_packed};
+pub(crate) use packed::{AlignedRows, Panels};
+pub(crate) use product::{multiply_columns, multiply_stack};
 pub(crate) use sum::{fold, fold_lines, sum, sum_of};
 pub(crate) use threads::{share_pieces, threads_for};
 pub(crate) use windows::{SLACK, Windows, slide};

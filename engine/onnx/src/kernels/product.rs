@@ -1,33 +1,87 @@
 //! Products of f32 matrices.
 //!
 //! Element (i, j) starts at 0 and is updated by `sum = fma(left[i][k], right[k][j], sum)` for
-//! ascending k. Vector lanes hold different elements, so their number does not change a result.
+//! ascending k. Vector lanes hold different elements, so their number does not change a result, and neither do the
+//! other rows of a product.
 //!
-//! As in BLAS libraries, the left operand is packed in strips of rows and the right one in panels
-//! of columns (`packed`). The loops here walk over cache-sized blocks of both, and pass one strip
-//! and a few panels at a time to the micro-kernel (`tile`).
+//! The left operand is read where it is, and the right one is packed in panels of columns (`packed`). The loops here
+//! walk over cache-sized blocks of both, and pass one strip and a few panels at a time to the micro-kernel (`tile`).
 //!
 //! A model's weights are packed once, and are too large to stay in the caches between two runs. So
-//! while the strips pass over one group of their panels, the next group is prefetched.
+//! while the strips pass over one block of their panels, the next block is prefetched.
 
 use std::ops::Range;
 
-use super::packed::{
-    AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, Panels, STRIP_HEIGHT, Strips,
-};
+use super::packed::{AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow};
 use super::threads::{OutputPart, fill_in_parallel};
-use super::tile::{Prefetch, Tile, leftover_panels_per_tile, panels_per_tile};
+use super::tile::{
+    Prefetch, STRIP_HEIGHT, Tile, leftover_panels_per_tile, panels_per_tile, strip_height,
+};
 use super::{Instructions, Matrix, Windows, vectorised};
 
 /// Steps (indices of the inner dimension) per block, chosen so that a block stays in the L1 and L2 caches.
 const STEPS_PER_BLOCK: usize = 256;
 /// The same for a right operand that is already packed. Each further block reads the output again.
-const PACKED_STEPS_PER_BLOCK: usize = 384;
-/// Maximum number of strips in a block; they are read again for every group of panels.
-const STRIPS_PER_BLOCK: usize = 100;
+const PACKED_STEPS_PER_BLOCK: usize = 1_024;
+/// Maximum number of rows in a block; they are read again for every group of panels.
+const ROWS_PER_BLOCK: usize = 100 * STRIP_HEIGHT;
 /// Panels in a group of a right operand that is already packed, unless a tile is wider. Nothing prefetches the first
 /// group, so it should be small; but with a single panel, tall products spend more time on reading the strips again.
 const PREFETCHED_PANELS: usize = 2;
+/// If each step of a strip is in another cache line, a block of them stays in the L1 cache for this many panels.
+const SCATTERED_STEPS_PER_BLOCK: usize = 128;
+const SCATTERED_PANELS: usize = 8;
+/// For so few rows, packing a long panel takes about as long as multiplying it. So it should not leave the L1 cache.
+const FEW_ROWS: usize = 32;
+
+/// The left operand.
+#[derive(Clone, Copy)]
+pub(super) enum Rows<'a> {
+    /// One below the other. They have as many columns, and the elements of a row are adjacent.
+    Matrices(&'a [Matrix<'a, f32>]),
+    /// The windows of a convolution from number `first` on. `reach` is one more than their highest tap.
+    Windows { windows: Windows<'a, f32>, first: usize, reach: usize },
+}
+
+impl<'a> Rows<'a> {
+    fn steps(self) -> usize {
+        match self {
+            Self::Matrices(matrices) => matrices.first().map_or(0, |matrix| matrix.columns),
+            Self::Windows { windows, .. } => windows.taps.len(),
+        }
+    }
+
+    /// Where each step is in a row, unless they are adjacent.
+    fn offsets(self) -> Option<&'a [usize]> {
+        match self {
+            Self::Matrices(_) => None,
+            Self::Windows { windows, .. } => Some(windows.taps),
+        }
+    }
+
+    /// Whether adjacent steps are in different cache lines, as those of a filter with one tap for each channel.
+    fn is_scattered(self) -> bool {
+        matches!(self.offsets(), Some([first, second, ..]) if first.abs_diff(*second) >= PANEL_WIDTH)
+    }
+
+    fn list(self, mut skipped: usize, count: usize) -> Vec<&'a [f32]> {
+        let mut rows = Vec::with_capacity(count);
+        match self {
+            Self::Matrices(matrices) => {
+                for matrix in matrices {
+                    let wanted = (skipped..matrix.rows).take(count - rows.len());
+                    rows.extend(wanted.map(|row| matrix.row(row)));
+                    skipped = skipped.saturating_sub(matrix.rows);
+                }
+            }
+            Self::Windows { windows, first, reach } => {
+                let starts = windows.starts(first + skipped).take(count);
+                rows.extend(starts.map(|start| &windows.input[start..][..reach]));
+            }
+        }
+        rows
+    }
+}
 
 /// Writes `left × right` row by row.
 pub(super) fn multiply_f32(
@@ -56,146 +110,153 @@ pub(super) fn multiply_f32(
         );
         return;
     }
-    write(left, &right, out, threads);
+    multiply_columns(left, &right, out, threads);
 }
 
-/// Writes `left × right` row by row, with a right operand that is already packed.
-pub(crate) fn multiply_packed(
+/// Writes `left × right` row by row. A left operand whose rows are not contiguous is copied.
+pub(crate) fn multiply_columns(
     left: Matrix<'_, f32>,
-    right: &Panels,
+    right: &dyn Columns,
     out: &mut [f32],
     threads: usize,
 ) {
-    write(left, right, out, threads);
-}
-
-/// Convolution as a matrix product: writes `[filters, windows]` outputs, and adds each filter's bias to its row.
-pub(crate) fn convolve(
-    filters: &Strips<'_>,
-    windows: &Windows<'_, f32>,
-    bias: Option<&[f32]>,
-    out: &mut [f32],
-    threads: usize,
-) {
-    let left = filters;
-    let right = windows;
-    Product { left, right, bias }.write(Instructions::best(), out, threads);
-}
-
-pub(super) fn write(left: Matrix<'_, f32>, right: &impl Columns, out: &mut [f32], threads: usize) {
-    // With an empty output the inner dimension can be arbitrarily large, so do not pack anything.
+    // With an empty output the inner dimension can be arbitrarily large, so do not copy anything.
     if out.is_empty() {
         return;
     }
-    let left = &Strips::new(left);
-    let bias = None;
-    Product { left, right, bias }.write(Instructions::best(), out, threads);
+    let copy = (left.column_stride != 1).then(|| left.to_row_major());
+    let left = copy.as_ref().map_or(left, |copy| Matrix::new(copy, left.rows, left.columns));
+    let rows = out.chunks_exact_mut(out.len() / left.rows).collect();
+    multiply_stack(&[left], right, rows, threads);
 }
 
-/// A product of packed matrices, with a bias for each row that is added after the last step.
-pub(super) struct Product<'a, C> {
-    pub(super) left: &'a Strips<'a>,
-    pub(super) right: &'a C,
+/// Multiplies row-major matrices by one right operand, which is read only once. `out` has a slice for each row of
+/// each of them.
+pub(crate) fn multiply_stack(
+    left: &[Matrix<'_, f32>],
+    right: &dyn Columns,
+    out: Vec<&mut [f32]>,
+    threads: usize,
+) {
+    let product = Product { left: Rows::Matrices(left), right, bias: None };
+    product.write(Instructions::best(), out, threads);
+}
+
+/// A product with a bias for each row that is added after the last step.
+pub(super) struct Product<'a> {
+    pub(super) left: Rows<'a>,
+    pub(super) right: &'a dyn Columns,
     pub(super) bias: Option<&'a [f32]>,
 }
 
-impl<C: Columns> Product<'_, C> {
-    pub(super) fn write(&self, instructions: Instructions, out: &mut [f32], threads: usize) {
-        let multiplications = self.left.steps.saturating_mul(out.len());
-        let columns = out.len().checked_div(self.left.rows).unwrap_or(0);
-        fill_in_parallel(out, columns, multiplications, threads, |part| {
+/// Some rows of the left operand, some steps, and a group of panels.
+struct Block<'a> {
+    instructions: Instructions,
+    left: &'a [&'a [f32]],
+    steps: Range<usize>,
+    panels: &'a [&'a [PanelRow]],
+    /// The output column of the first panel.
+    column: usize,
+    /// From the first of its rows on, and only with the last steps.
+    bias: Option<&'a [f32]>,
+    /// The elements from the start of a panel's steps to those of the next block, if that should be prefetched.
+    next: Option<usize>,
+}
+
+impl Product<'_> {
+    /// `out` has the rows of the result, which are not empty.
+    pub(super) fn write(&self, instructions: Instructions, out: Vec<&mut [f32]>, threads: usize) {
+        fill_in_parallel(out, self.left.steps(), threads, |part| {
             self.write_part(part, instructions);
         });
     }
 
-    /// Computes one thread's part. The loops run over blocks of steps, then blocks of strips, then
-    /// groups of panels.
+    /// Computes one thread's part. The loops run over blocks of rows, then groups of panels, then blocks of steps.
     fn write_part(&self, mut part: OutputPart<'_>, instructions: Instructions) {
+        let all_steps = self.left.steps();
+        let all_rows = part.rows.len();
         let panels = part.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
-        let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
-        let steps_max = if C::IS_PACKED { PACKED_STEPS_PER_BLOCK } else { STEPS_PER_BLOCK };
-        let block_steps = self.left.steps.min(steps_max);
-        let group_size_max = if C::IS_PACKED {
-            PREFETCHED_PANELS.max(panels_per_tile(instructions, self.left.rows))
-        } else {
-            PACKED_PANELS_MAX
+        let packed_rows = self.right.packed_rows();
+        let per_tile = panels_per_tile(instructions, all_rows);
+        let (steps_max, group_size_max) = match packed_rows {
+            Some(_) if self.left.is_scattered() => (SCATTERED_STEPS_PER_BLOCK, SCATTERED_PANELS),
+            Some(_) => (PACKED_STEPS_PER_BLOCK, PREFETCHED_PANELS.max(per_tile)),
+            None if all_rows <= FEW_ROWS && all_steps >= STEPS_PER_BLOCK => {
+                (STEPS_PER_BLOCK / per_tile.min(2), per_tile)
+            }
+            None => (STEPS_PER_BLOCK, PACKED_PANELS_MAX),
         };
         let group_size = panels.clamp(1, group_size_max);
+        // Quantised weights can be read only from every sixteenth step on.
+        let block_steps = block_length(all_steps, steps_max, 16);
+        let block_rows = block_length(all_rows, ROWS_PER_BLOCK, STRIP_HEIGHT);
         // `Columns::panels` needs one spare row per panel.
-        let scratch_rows = group_size * (block_steps + 1);
-        let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { scratch_rows });
-        // The panels are packed again for every block of strips, so use the fewest such blocks, of
-        // nearly equal size.
-        let block_strips = strips.div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1)).max(1);
-        // Without steps, one empty block still has to write the zeros and the bias.
-        for start in (0..self.left.steps.max(1)).step_by(steps_max) {
-            let steps = start..self.left.steps.min(start + steps_max);
-            let blocks = part.rows.chunks_mut(block_strips * STRIP_HEIGHT);
-            for (at, rows) in blocks.enumerate() {
-                let strip = part.first_strip + at * block_strips;
-                for first in (0..panels).step_by(group_size) {
-                    let from = part.first_panel + first;
-                    let group = from..from + group_size.min(panels - first);
-                    let right = vectorised(
-                        #[inline(always)]
-                        || self.right.panels(group.clone(), steps.clone(), scratch.get_mut()),
-                    );
-                    let right = &right[..group.len()];
-                    self.add(&steps, strip, right, rows, first * PANEL_WIDTH, instructions);
+        let scratch_rows = group_size * (block_steps.min(all_steps) + 1);
+        let mut scratch = AlignedRows::new(if packed_rows.is_some() { 0 } else { scratch_rows });
+        for (at, rows) in part.rows.chunks_mut(block_rows).enumerate() {
+            let first_row = part.first_row + at * block_rows;
+            let left = &self.left.list(first_row, rows.len());
+            for first in (0..panels).step_by(group_size) {
+                let from = part.first_panel + first;
+                let group = from..from + group_size.min(panels - first);
+                // Without steps, one empty block still has to write the zeros and the bias.
+                for start in (0..all_steps.max(1)).step_by(block_steps) {
+                    let steps = start..all_steps.min(start + block_steps);
+                    let is_last = steps.end == all_steps;
+                    let next = packed_rows.map(|packed_rows| match is_last {
+                        true => (group.len() * packed_rows - start) * PANEL_WIDTH,
+                        false => steps.len() * PANEL_WIDTH,
+                    });
+                    let right = self.right.panels(group.clone(), steps.clone(), scratch.get_mut());
+                    let panels = &right[..group.len()];
+                    let column = first * PANEL_WIDTH;
+                    let bias = self.bias.filter(|_| is_last).map(|bias| &bias[first_row..]);
+                    let block = Block { instructions, left, steps, panels, column, bias, next };
+                    block.add_to(rows, self.left.offsets());
                 }
             }
         }
     }
+}
 
-    /// Accumulates a range of steps in `rows`, which start at strip `strip`, from output column `column` on.
-    fn add(
-        &self,
-        steps: &Range<usize>,
-        strip: usize,
-        panels: &[&[PanelRow]],
-        rows: &mut [&mut [f32]],
-        column: usize,
-        instructions: Instructions,
-    ) {
-        let is_first_block = steps.start == 0;
-        let bias = self.bias.filter(|_| steps.end == self.left.steps);
-        let per_tile = panels_per_tile(instructions, self.left.rows);
-        let (whole_tiles, rest) = panels.split_at(panels.len() / per_tile * per_tile);
-        let strips = rows.len().div_ceil(STRIP_HEIGHT);
-        for (at, rows) in (strip..).zip(rows.chunks_mut(STRIP_HEIGHT)) {
-            let prefetch = self.prefetch_share(panels.len(), steps.len(), at - strip, strips);
-            let (height, left) = self.left.strip(at, steps);
-            let bias = bias.map(|bias| &bias[at * STRIP_HEIGHT..]);
-            let mut column = column;
-            let rest = rest.chunks(leftover_panels_per_tile(instructions, height));
-            for right in whole_tiles.chunks(per_tile).chain(rest) {
-                let tile = Tile {
-                    instructions,
-                    height,
-                    left,
-                    right,
-                    rows: &mut *rows,
-                    column,
-                    is_first_block,
-                    bias,
-                    prefetch,
-                };
+impl Block<'_> {
+    fn add_to(&self, rows: &mut [&mut [f32]], offsets: Option<&[usize]>) {
+        let instructions = self.instructions;
+        let per_tile = panels_per_tile(instructions, rows.len());
+        let (whole_tiles, rest) = self.panels.split_at(self.panels.len() / per_tile * per_tile);
+        // Equal shares keep the memory busy for as long as the block is multiplied, and no strip waits for it.
+        let stride = PANEL_WIDTH.div_ceil(rows.len().div_ceil(STRIP_HEIGHT));
+        let share = (self.steps.len() * PANEL_WIDTH).div_ceil(rows.len().div_ceil(STRIP_HEIGHT));
+        let mut prefetch = self.next.map(|start| Prefetch { start, stride });
+        let mut done = 0;
+        while done < rows.len() {
+            let strip = done..done + strip_height(rows.len() - done);
+            let mut tile = Tile {
+                instructions,
+                left: &self.left[strip.clone()],
+                offsets,
+                steps: self.steps.clone(),
+                right: &[],
+                rows: &mut rows[strip.clone()],
+                column: self.column,
+                bias: self.bias.map(|bias| &bias[done..]),
+                prefetch: prefetch.unwrap_or_default(),
+            };
+            let mut write = |right| {
+                tile.right = right;
                 tile.write();
-                column += right.len() * PANEL_WIDTH;
-            }
+                tile.column += tile.right.len() * PANEL_WIDTH;
+            };
+            whole_tiles.chunks(per_tile).for_each(&mut write);
+            rest.chunks(leftover_panels_per_tile(instructions, strip.len())).for_each(write);
+            prefetch.iter_mut().for_each(|prefetch| prefetch.start += share);
+            done = strip.end;
         }
     }
+}
 
-    /// The part of the next group of `panels` panels that strip `index` of `strips` prefetches. Equal shares keep the
-    /// memory busy for as long as the group is multiplied, and no strip waits for it.
-    fn prefetch_share(&self, panels: usize, steps: usize, index: usize, strips: usize) -> Prefetch {
-        if !C::IS_PACKED {
-            // Packing has just brought the panels into the cache, and the next group replaces them.
-            return Prefetch::default();
-        }
-        // Each panel of `Panels` has one spare row.
-        let next_group = panels * (self.left.steps + 1) * PANEL_WIDTH;
-        let share = steps * PANEL_WIDTH * index / strips;
-        Prefetch { start: next_group + share, stride: PANEL_WIDTH.div_ceil(strips) }
-    }
+/// Divides `total` into the fewest blocks of at most `max`, of nearly equal length. Both `max` and the result are
+/// multiples of `multiple`.
+pub(super) fn block_length(total: usize, max: usize, multiple: usize) -> usize {
+    total.div_ceil(total.div_ceil(max).max(1)).max(1).next_multiple_of(multiple)
 }

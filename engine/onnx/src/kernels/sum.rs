@@ -6,7 +6,7 @@ use super::vectorised;
 use crate::convert::Number;
 use crate::shape::Lines;
 
-const LANES: usize = 8;
+pub(super) const LANES: usize = 8;
 /// The number of adjacent strided lines that are reduced together; their lanes fit in the L1 cache.
 const COLUMNS_AT_ONCE: usize = 256;
 
@@ -54,7 +54,7 @@ pub(crate) fn fold<T: Copy, A: Copy>(
 /// Reduces `rows`, of shape `[8, width]`, into its first row by joining the second half of the rows
 /// to the first half three times.
 #[inline(always)]
-fn join_rows<A: Copy>(rows: &mut [A], join: impl Fn(A, A) -> A) {
+pub(super) fn join_rows<A: Copy>(rows: &mut [A], join: impl Fn(A, A) -> A) {
     let width = rows.len() / LANES;
     for half in [4 * width, 2 * width, width] {
         let (kept, joined) = rows.split_at_mut(half);

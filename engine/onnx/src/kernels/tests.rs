@@ -1,10 +1,10 @@
 //! Compares the kernels with naive reference implementations: on irregular sizes, for every instruction set that the
 //! processor has, and for several numbers of threads.
 
-use super::product::Product;
+use super::product::{Product, Rows};
 use super::{
-    AlignedRows, BlockPanels, BlockShape, Instructions, Matrix, Panels, Query, QueryTile, Strips,
-    Windows, multiply, slide,
+    AlignedRows, BlockPanels, BlockShape, Filters, Instructions, Lanes, Matrix, Panels, Query,
+    QueryTile, Windows, convolve, multiply, slide,
 };
 use crate::math::{exp, tanh};
 
@@ -28,21 +28,24 @@ fn dot(steps: usize, factors: impl Fn(usize) -> [f32; 2]) -> f32 {
 }
 
 /// Computes `left × right` with every instruction set and thread count, each with `right` unpacked
-/// and packed in advance.
+/// and packed in advance. `left` is a stack of two matrices.
 fn products(left: Matrix<'_, f32>, right: Matrix<'_, f32>, bias: Option<&[f32]>) -> Vec<Vec<f32>> {
-    let strips = Strips::new(left);
+    let elements = left.to_row_major();
+    let upper = left.rows / 3;
+    let stack = [
+        Matrix::new(&elements, upper, left.columns),
+        Matrix::new(&elements[upper * left.columns..], left.rows - upper, left.columns),
+    ];
     let panels = Panels::new(right);
     let mut products = Vec::new();
     for threads in THREADS {
         for instructions in Instructions::available() {
-            let mut record = |compute: &dyn Fn(&mut [f32])| {
+            for right in [&right as &dyn super::packed::Columns, &panels.as_slice()] {
                 let mut out = vec![f32::NAN; left.rows * panels.columns()];
-                compute(&mut out);
+                let product = Product { left: Rows::Matrices(&stack), right, bias };
+                product.write(instructions, out.chunks_mut(panels.columns()).collect(), threads);
                 products.push(out);
-            };
-            let left = &strips;
-            record(&|out| Product { left, right: &right, bias }.write(instructions, out, threads));
-            record(&|out| Product { left, right: &panels, bias }.write(instructions, out, threads));
+            }
         }
     }
     products
@@ -59,7 +62,9 @@ fn products_match_the_reference() {
         (4, 257, 1),
         (5, 0, 20),
         (7, 513, 49),
+        (8, 1_100, 17),
         (200, 9, 65),
+        (611, 3, 9),
     ];
     for (rows, steps, columns) in sizes {
         let left = numbers(rows * steps);
@@ -144,10 +149,13 @@ fn attention_matches_the_reference() {
 fn convolutions_match_the_reference() {
     let input = numbers(900);
     // Tap k of window w in line l reads `input[taps[k] + lines[l] + w]`.
-    let taps = [0, 3, 17, 40, 41, 300, 301];
-    for (lines, width) in [(vec![0], 100), (vec![0, 50, 60, 70, 99], 7), (vec![5, 90], 33)] {
+    let taps = Vec::from_iter((0..260).map(|at| at * 37 % 301));
+    for (lines, width) in
+        [(vec![0], 1), (vec![0], 150), (vec![0, 50, 60, 70, 99], 7), (vec![5, 90], 33)]
+    {
         let windows = Windows { input: &input, taps: &taps, lines: &lines, width };
-        for filters in [1, 3, 8] {
+        // The last ones are in the lanes, and those of the largest in two blocks.
+        for filters in [1, 3, 8, 48, if width == 7 { 528 } else { 16 }] {
             let weights = numbers(filters * taps.len());
             let bias = numbers(filters);
             let count = lines.len() * width;
@@ -161,12 +169,16 @@ fn convolutions_match_the_reference() {
                 dot(taps.len(), factors) + bias[filter]
             };
             let expected: Vec<f32> = (0..filters * count).map(output).collect();
-            let strips = Strips::new(Matrix::new(&weights, filters, taps.len()));
+            let matrix = Matrix::new(&weights, filters, taps.len());
+            let lanes = Lanes::of(filters, 2, taps.len());
+            let packed = Filters::new(matrix, lanes, weights.len());
             for instructions in Instructions::available() {
                 for threads in THREADS {
                     let mut out = vec![f32::NAN; filters * count];
-                    let product = Product { left: &strips, right: &windows, bias: Some(&bias) };
-                    product.write(instructions, &mut out, threads);
+                    convolve(instructions, matrix, windows, Some(&bias), &mut out, threads);
+                    assert_eq!(out, expected);
+                    out.fill(f32::NAN);
+                    packed.convolve(instructions, lanes, windows, Some(&bias), &mut out, threads);
                     assert_eq!(out, expected);
                 }
                 let mut out = vec![f32::NAN; filters * count];
@@ -218,7 +230,11 @@ fn blockwise_products_are_those_of_the_dequantised_weights() {
             let panels = BlockPanels::new(shape, bytes.clone().into(), &scales, zeros);
             for threads in THREADS {
                 let mut out = vec![f32::NAN; rows * columns];
-                panels.multiply(Matrix::new(&left, rows, steps), &mut out, threads);
+                panels.multiply(
+                    &[Matrix::new(&left, rows, steps)],
+                    out.chunks_mut(columns).collect(),
+                    threads,
+                );
                 assert_eq!(out, expected, "{shape:?}");
                 for instructions in Instructions::available() {
                     let mut out = vec![f32::NAN; columns];

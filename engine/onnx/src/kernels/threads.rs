@@ -5,8 +5,9 @@
 use std::sync::Mutex;
 use std::thread::Builder;
 
-use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
+use super::packed::PANEL_WIDTH;
 use super::pool::{lock, run_on_threads};
+use super::tile::STRIP_HEIGHT;
 
 /// Minimum multiplications per thread; for less work, waking a thread costs more than it saves.
 /// Tests use 1, so that small products are split too.
@@ -25,8 +26,7 @@ pub(crate) fn threads_for(multiplications: usize, threads: usize) -> usize {
 
 /// A range of an output's rows, or a range of columns in all rows.
 pub(super) struct OutputPart<'o> {
-    /// Index of the strip of the left operand at which the part's rows begin.
-    pub(super) first_strip: usize,
+    pub(super) first_row: usize,
     /// Index of the panel of the right operand at which the part's columns begin.
     pub(super) first_panel: usize,
     pub(super) rows: Vec<&'o mut [f32]>,
@@ -45,7 +45,7 @@ impl OutputPart<'_> {
             let mut rows = self.rows.into_iter().peekable();
             while rows.peek().is_some() {
                 split.push(OutputPart {
-                    first_strip: per_part * split.len(),
+                    first_row: per_part * STRIP_HEIGHT * split.len(),
                     first_panel: 0,
                     rows: rows.by_ref().take(per_part * STRIP_HEIGHT).collect(),
                 });
@@ -56,9 +56,8 @@ impl OutputPart<'_> {
             panels.div_ceil(threads * PARTS_PER_THREAD).next_multiple_of(PANELS_PER_TILE_MAX);
         let per_part = per_part.min(panels.div_ceil(threads)).max(1);
         for first_panel in (0..panels).step_by(per_part) {
-            let first_strip = 0;
             let rows = Vec::with_capacity(self.rows.len());
-            split.push(OutputPart { first_strip, first_panel, rows });
+            split.push(OutputPart { first_row: 0, first_panel, rows });
         }
         for row in self.rows {
             let pieces = row.chunks_mut(per_part * PANEL_WIDTH);
@@ -68,20 +67,17 @@ impl OutputPart<'_> {
     }
 }
 
-/// Splits the row-major matrix `out` into parts, and calls `fill` for each on one of the threads.
-/// `multiplications` is the total work, which may reduce the number of threads below `threads`.
+/// Splits the rows of an output into parts, and calls `fill` for each on one of the threads. Each element is a sum
+/// of `steps` products, and little work may reduce the number of threads below `threads`.
 pub(super) fn fill_in_parallel(
-    out: &mut [f32],
-    columns: usize,
-    multiplications: usize,
+    rows: Vec<&mut [f32]>,
+    steps: usize,
     threads: usize,
     fill: impl Fn(OutputPart<'_>) + Sync,
 ) {
-    let whole = OutputPart {
-        first_strip: 0,
-        first_panel: 0,
-        rows: out.chunks_exact_mut(columns.max(1)).collect(),
-    };
+    let columns = rows.first().map_or(0, |row| row.len());
+    let multiplications = steps.saturating_mul(rows.len() * columns);
+    let whole = OutputPart { first_row: 0, first_panel: 0, rows };
     let threads = threads_for(multiplications, threads);
     if threads < 2 {
         return fill(whole);

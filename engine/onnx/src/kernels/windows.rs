@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, split_panels};
-use super::{MatrixElement, vectorised};
+use super::{MatrixElement, vectorised, vectorised_with};
 
 /// Padding that an input needs at its end, in elements: [`slide`] reads whole vectors past the last window.
 pub(crate) const SLACK: usize = 2 * LANES;
@@ -26,6 +26,12 @@ pub(crate) struct Windows<'a, T> {
 }
 
 impl<T> Windows<'_, T> {
+    /// The input offset of each window from number `first` on.
+    pub(super) fn starts(&self, first: usize) -> impl Iterator<Item = usize> {
+        let lines = self.lines[first / self.width..].iter();
+        lines.flat_map(|line| *line..line + self.width).skip(first % self.width)
+    }
+
     /// Packs the windows as a matrix (im2col): every window is a column of a panel with `rows` rows. One more row
     /// follows each panel, so that the excess of a `write` (see below) cannot reach the next panel.
     ///
@@ -91,9 +97,6 @@ impl<T> Windows<'_, T> {
 }
 
 impl Columns for Windows<'_, f32> {
-    const IS_PACKED: bool = false;
-
-    #[inline(always)]
     fn panels<'s>(
         &'s self,
         panels: Range<usize>,
@@ -101,20 +104,29 @@ impl Columns for Windows<'_, f32> {
         scratch: &'s mut [PanelRow],
     ) -> [&'s [PanelRow]; PACKED_PANELS_MAX] {
         let taps = &self.taps[rows];
-        self.pack(
-            panels,
-            taps.len(),
-            scratch,
+        vectorised_with(
             #[inline(always)]
-            |row, start, to| {
-                let from = &self.input[taps[row] + start..];
-                match (from.first_chunk::<PANEL_WIDTH>(), to.first_chunk_mut::<PANEL_WIDTH>()) {
-                    (Some(from), Some(to)) => *to = *from,
-                    _ => to.iter_mut().zip(from).for_each(|(to, from)| *to = *from),
-                }
+            |scratch| {
+                self.pack(
+                    panels.clone(),
+                    taps.len(),
+                    scratch,
+                    #[inline(always)]
+                    |row, start, to| copy_panel_row(&self.input[taps[row] + start..], to),
+                );
             },
+            &mut *scratch,
         );
         split_panels(scratch, taps.len())
+    }
+}
+
+/// Copies sixteen elements, or as many as there are.
+#[inline(always)]
+fn copy_panel_row(from: &[f32], to: &mut [f32]) {
+    match (from.first_chunk::<PANEL_WIDTH>(), to.first_chunk_mut::<PANEL_WIDTH>()) {
+        (Some(from), Some(to)) => *to = *from,
+        _ => to.iter_mut().zip(from).for_each(|(to, from)| *to = *from),
     }
 }
 

@@ -10,6 +10,7 @@ mod mutations;
 mod samples;
 mod scratch;
 mod size;
+mod together;
 mod vectors;
 
 use palisade_onnx_fixtures::allocation::CountingAllocator;

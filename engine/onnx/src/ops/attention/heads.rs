@@ -22,7 +22,7 @@ const SPARE_DIVISOR: usize = 64;
 /// A tensor viewed as `[batch, heads, length, size]`, where `length` counts tokens and `size` is
 /// the head size. It is stored either in that shape or as `[batch, length, heads · size]`.
 pub(crate) struct Heads {
-    tensor: Tensor,
+    pub(super) tensor: Tensor,
     /// The dimensions `[batch, heads, length, size]`.
     pub(crate) dims: [usize; 4],
     /// The stride of each axis of `dims`, in elements.

@@ -1,5 +1,6 @@
 //! Attention and the position encodings that go with it.
 
+mod by_head;
 pub(crate) mod fused;
 pub(crate) mod grouped;
 pub(crate) mod heads;

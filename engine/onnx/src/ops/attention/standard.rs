@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use super::by_head;
 use super::heads::{Heads, appended, count};
 use super::visible_keys::VisibleKeys;
 use crate::call::Call;
@@ -17,7 +18,7 @@ use crate::ops::linear_algebra::contraction::{View, product};
 use crate::ops::reduction::softmax::{LINE_MILLIFUEL, charge_exponentials, largest, softmax};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
-use crate::{Tensor, TensorData};
+use crate::{Dtype, Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] =
     &[operator("Attention", |call| call.run_widened(attention))
@@ -150,19 +151,10 @@ pub(crate) fn attend(
             query.dims, key.dims, value.dims
         )));
     }
-    let group_size = heads / kv_heads;
-    let scores = product(
-        call,
-        query.view(Some(group_size), ['s', 'd']),
-        key.view(None, ['t', 'd']),
-        |label| label != 'd',
-    )?;
-    let dims = [batch, heads, queries, keys];
-    let (scores, saved_scores) = weights(call, scores.tensor, dims, &attention)?;
-    let scores = scores.reshaped([batch, kv_heads, group_size, queries, keys])?;
-    let scores = View::new(scores, "bhgst".chars());
-    let values = value.view(None, ['t', 'e']);
-    let output = product(call, scores, values, |label| label != 't')?;
+    let (output, saved_scores) = match by_head::applies(&attention) {
+        true => (by_head::attend(call, &attention)?, None),
+        false => attend_with_whole_scores(call, &attention)?,
+    };
     let value_size = value.dims[3];
     let output = if attention.joined {
         let output = output.in_order(call, &['b', 's', 'h', 'g', 'e'])?.tensor;
@@ -171,6 +163,55 @@ pub(crate) fn attend(
         output.tensor.reshaped([batch, heads, queries, value_size])?
     };
     Ok((output, saved_scores))
+}
+
+/// Returns the output with the axes `bhgse`, and the scores that `scores_mode` selects.
+fn attend_with_whole_scores(
+    call: &Call<'_>,
+    attention: &Attention<'_>,
+) -> Result<(View<char>, Option<Tensor>)> {
+    let Attention { query, key, value, .. } = attention;
+    let [batch, heads, queries, _] = query.dims;
+    let [_, kv_heads, keys, _] = key.dims;
+    let group_size = heads / kv_heads;
+    let scores = product(
+        call,
+        query.view(Some(group_size), ['s', 'd']),
+        key.view(None, ['t', 'd']),
+        |label| label != 'd',
+    )?;
+    let dims = [batch, heads, queries, keys];
+    let (scores, saved_scores) = weights(call, scores.tensor, dims, attention)?;
+    let scores = scores.reshaped([batch, kv_heads, group_size, queries, keys])?;
+    let scores = View::new(scores, "bhgst".chars());
+    let values = value.view(None, ['t', 'e']);
+    Ok((product(call, scores, values, |label| label != 't')?, saved_scores))
+}
+
+/// Charges for turning `scores` products with `keys` keys into weights, apart from a softcap.
+pub(super) fn charge_weights(
+    call: &Call<'_>,
+    dtype: Dtype,
+    scores: usize,
+    keys: usize,
+) -> Result<()> {
+    call.charge(1, SETUP_MILLIFUEL)?;
+    call.charge(scores, SCORE_MILLIFUEL)?;
+    charge_exponentials(call, dtype, scores)?;
+    call.charge(scores / keys.max(1), LINE_MILLIFUEL)
+}
+
+impl Attention<'_> {
+    pub(super) fn scale<T: Real>(&self) -> T {
+        let size = self.query.dims[3] as f64;
+        T::from_f64(self.scale.map_or(1.0 / size.sqrt(), f64::from))
+    }
+
+    pub(super) fn additive_masks<T: Real>(&self, call: &Call<'_>) -> Result<Vec<Mask<'_, T>>> {
+        let [batch, heads, queries, _] = self.query.dims;
+        let covered = [batch, heads, queries, self.mask_length];
+        self.masks.iter().map(|mask| additive_mask(call, mask, covered)).collect()
+    }
 }
 
 /// Turns `query · keyᵀ` into attention weights: scale, softcap, masks, softmax. Also returns the
@@ -182,11 +223,7 @@ fn weights(
     attention: &Attention<'_>,
 ) -> Result<(Tensor, Option<Tensor>)> {
     let elements = products.len();
-    let keys = dims[3];
-    call.charge(1, SETUP_MILLIFUEL)?;
-    call.charge(elements, SCORE_MILLIFUEL)?;
-    charge_exponentials(call, products.dtype(), elements)?;
-    call.charge(elements / keys.max(1), LINE_MILLIFUEL)?;
+    charge_weights(call, products.dtype(), elements, dims[3])?;
     if attention.softcap > 0.0 {
         call.charge(elements, CAP_MILLIFUEL)?;
     }
@@ -203,7 +240,7 @@ fn weights(
 }
 
 /// An additive mask: its elements, and its strides along `[batch, heads, queries, keys]`.
-type Mask<'a, T> = (Cow<'a, [T]>, Vec<usize>);
+pub(super) type Mask<'a, T> = (Cow<'a, [T]>, Vec<usize>);
 
 /// As [`weights`], in place. The returned scores are empty if `scores_mode` is `None`.
 fn weights_in_place<T: Real>(
@@ -212,18 +249,11 @@ fn weights_in_place<T: Real>(
     dims: [usize; 4],
     attention: &Attention<'_>,
 ) -> Result<Vec<T>> {
-    let [batch, heads, queries, keys] = dims;
-    let size = attention.query.dims[3] as f64;
-    let scale = attention.scale.map_or(1.0 / size.sqrt(), f64::from);
-    let scale = T::from_f64(scale);
+    let [_, heads, queries, keys] = dims;
+    let scale: T = attention.scale();
     let cap = T::from_f64(attention.softcap.into());
     let neg_infinity = T::from_f64(f64::NEG_INFINITY);
-    let covered = [batch, heads, queries, attention.mask_length];
-    let masks = attention
-        .masks
-        .iter()
-        .map(|mask| additive_mask(call, mask, covered))
-        .collect::<Result<Vec<Mask<'_, T>>>>()?;
+    let masks = attention.additive_masks::<T>(call)?;
     let mut saved_scores = Vec::with_capacity(attention.scores_mode.map_or(0, |_| scores.len()));
     let mut save = |mode: i64, row: &[T]| {
         if attention.scores_mode == Some(mode) {

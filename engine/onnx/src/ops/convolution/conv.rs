@@ -13,7 +13,9 @@ use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::graph::GraphNode;
 use crate::image::stored;
-use crate::kernels::{Matrix, MatrixElement, Strips, convolve, share_pieces, slide, threads_for};
+use crate::kernels::{
+    Filters, Instructions, Lanes, Matrix, MatrixElement, convolve, share_pieces, slide, threads_for,
+};
 use crate::operator::{Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::shape::volume;
 use crate::tensor::by_type;
@@ -21,7 +23,7 @@ use crate::{Dtype, Element, Tensor};
 
 use super::window::{Window, kernel_of};
 use super::window_layout::WindowLayout;
-use crate::ops::linear_algebra::product_cost::{charge_slides, charge_windows};
+use crate::ops::linear_algebra::product_cost::{charge_slides, charge_windows, padded_rows};
 
 pub(crate) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_widened(conv))
     .inputs(2, 3)
@@ -33,7 +35,7 @@ pub(crate) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_wid
         attribute("pads", Kind::Ints),
         attribute("strides", Kind::Ints),
     ])
-    .pack::<Filters>(pack_filters)];
+    .pack::<PackedFilters>(pack_filters)];
 
 /// Minimum number of filters at which a group with a single channel is computed as a matrix product.
 /// It affects speed and fuel, but not the results.
@@ -69,29 +71,35 @@ impl Group {
         self.channels > 1 || self.filters >= PRODUCT_FILTERS
     }
 
-    /// The memory, in f32 elements, that [`Group::pack`] allocates for `groups` groups whose
-    /// filters have `steps` weights each.
-    fn packed_elements(self, groups: usize, steps: usize) -> usize {
-        let group = Strips::elements(self.filters, steps).saturating_add(GROUP_OVERHEAD);
-        group.saturating_mul(groups)
+    fn lanes(self, steps: usize) -> Lanes {
+        Lanes::of(self.filters, self.channels, steps)
     }
 
-    /// Packs the filters of each group as the left operand of a matrix product, `[filters, steps]`.
-    fn pack(self, weights: &[f32], steps: usize) -> Vec<Strips<'_>> {
-        let groups = weights
-            .chunks_exact((self.filters * steps).max(1))
-            .map(|weights| Matrix::new(weights, self.filters, steps));
-        groups.map(Strips::new).collect()
+    /// The f32 elements of a group's packed filters. An image's length is part of each job's fuel, so it keeps the
+    /// padding that is counted.
+    fn filter_elements(self, steps: usize) -> usize {
+        padded_rows(self.filters).saturating_mul(steps)
+    }
+
+    /// The memory, in f32 elements, that counts for packing `groups` groups whose filters have `steps` weights each.
+    fn packed_elements(self, groups: usize, steps: usize) -> usize {
+        self.filter_elements(steps).saturating_add(GROUP_OVERHEAD).saturating_mul(groups)
+    }
+
+    /// The filters of each group as a matrix `[filters, steps]`.
+    fn matrices(self, weights: &[f32], steps: usize) -> impl Iterator<Item = Matrix<'_, f32>> {
+        let groups = weights.chunks_exact((self.filters * steps).max(1));
+        groups.map(move |weights| Matrix::new(weights, self.filters, steps))
     }
 }
 
 /// Packed constant filters, with their original dimensions.
-struct Filters {
+struct PackedFilters {
     dims: Vec<usize>,
-    groups: Vec<Strips<'static>>,
+    groups: Vec<Filters>,
 }
 
-stored!(Filters { dims, groups });
+stored!(PackedFilters { dims, groups });
 
 /// Packs constant f32 weights at load time if the convolution will run as a matrix product.
 fn pack_filters(
@@ -109,10 +117,11 @@ fn pack_filters(
     }
     let steps = volume(&tensor.dims()[1..]).ok()?;
     claim(group.packed_elements(groups, steps), Dtype::F32).ok()?;
-    let groups = group.pack(elements, steps).into_iter().map(Strips::into_owned).collect();
+    let pack = |filters| Filters::new(filters, group.lanes(steps), group.filter_elements(steps));
+    let groups = group.matrices(elements, steps).map(pack).collect();
     let dims = tensor.dims().to_vec();
     *weights = None;
-    Some(Arc::new(Filters { dims, groups }))
+    Some(Arc::new(PackedFilters { dims, groups }))
 }
 
 /// The sizes of a convolution.
@@ -152,7 +161,7 @@ impl Sizes {
 fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     // If `pack_filters` took the weights at load time, the node no longer has input 1.
-    let packed = call.prepared::<Filters>().ok();
+    let packed = call.prepared::<PackedFilters>().ok();
     let weights = match packed {
         Some(packed) => &packed.dims[..],
         None => call.input(1)?.dims(),
@@ -224,26 +233,31 @@ impl Convolution<'_> {
 
     /// Computes the matrix product of each group's filters and windows.
     fn multiply(&self, elements: usize) -> Result<Vec<f32>> {
-        let packed_now;
-        let filters = match self.call.prepared::<Filters>() {
-            Ok(packed) => &packed.groups,
-            Err(_) => {
-                let packed = self.group.packed_elements(self.groups, self.steps);
-                self.call.reserve_scratch(packed, Dtype::F32)?;
-                packed_now = self.group.pack(self.call.elements(1)?, self.steps);
-                &packed_now
-            }
-        };
+        let packed = self.call.prepared::<PackedFilters>().ok();
+        let mut unpacked = Vec::new();
+        if packed.is_none() {
+            let elements = self.group.packed_elements(self.groups, self.steps);
+            self.call.reserve_scratch(elements, Dtype::F32)?;
+            unpacked.reserve_exact(self.groups);
+            unpacked.extend(self.group.matrices(self.call.elements(1)?, self.steps));
+        }
         // The kernel keeps a slice for each row of a group's output.
         self.call.reserve_list::<&[f32]>(self.group.filters)?;
         let input = self.call.elements(0)?;
         let threads = self.call.budget().threads();
+        let best = Instructions::best();
+        let lanes = self.group.lanes(self.steps);
         let mut copy = vec![0.0; self.layout.copy_elements()];
         let mut out = vec![0.0; elements];
         let outs = out.chunks_exact_mut(self.group.filters * self.layout.count());
         for ((group, input, bias), out) in self.inputs(input)?.zip(outs) {
             let windows = self.layout.windows(input, &mut copy);
-            convolve(&filters[group], &windows, bias, out, threads);
+            match packed {
+                Some(packed) => {
+                    packed.groups[group].convolve(best, lanes, windows, bias, out, threads)
+                }
+                None => convolve(best, unpacked[group], windows, bias, out, threads),
+            }
         }
         Ok(out)
     }

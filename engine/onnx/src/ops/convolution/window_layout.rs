@@ -199,6 +199,11 @@ impl PaddedCopy {
         if stride == 1 {
             let len = from.len().min(to.len());
             to[..len].copy_from_slice(&from[..len]);
+        } else if stride == 2 {
+            // A constant stride lets the compiler use vectors.
+            let (pairs, rest) = from.as_chunks::<2>();
+            to.iter_mut().zip(pairs).for_each(|(to, [from, _])| *to = *from);
+            to.iter_mut().skip(pairs.len()).zip(rest).for_each(|(to, from)| *to = *from);
         } else {
             let pairs = to.iter_mut().zip(from.iter().step_by(stride));
             pairs.for_each(|(to, from)| *to = *from);

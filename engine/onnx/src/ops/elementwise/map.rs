@@ -5,7 +5,7 @@
 
 use crate::call::Call;
 use crate::error::{Result, unsupported_type};
-use crate::kernels::vectorised_with;
+use crate::kernels::vectorised_widest;
 use crate::tensor::{Element, TensorData};
 use crate::{Buffer, Dtype, Tensor};
 
@@ -87,7 +87,7 @@ pub(crate) fn map_floats_with(
             *x = f(*x, parameters);
         }
     }
-    let map_piece = |piece: &mut [f32]| vectorised_with(apply, (piece, parameters, single));
+    let map_piece = |piece: &mut [f32]| vectorised_widest(apply, (piece, parameters, single));
     map_float_pieces(call, &map_piece, &|x| double(x, parameters.map(f64::from)))
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn map_floats(
             *x = f(*x);
         }
     }
-    map_float_pieces(call, &|piece| vectorised_with(apply, (piece, single)), &double)
+    map_float_pieces(call, &|piece| vectorised_widest(apply, (piece, single)), &double)
 }
 
 /// Maps the first input: `single` processes pieces of f32, and `double` individual f64 elements.

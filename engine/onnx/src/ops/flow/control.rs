@@ -6,7 +6,8 @@ use super::iteration::{Iterations, ScanAxis};
 use crate::call::Call;
 use crate::dtype::{BOOL, SEQUENCE, Types};
 use crate::error::{Result, bad_model};
-use crate::graph::GraphNode;
+use crate::graph::{GraphNode, Subgraph};
+use crate::lockstep::run_subgraphs;
 use crate::operator::{Kind, Operator, Prepared, VARIADIC, attribute, operator};
 use crate::{Dim, Dtype, Element, Tensor, ValueInfo};
 
@@ -15,7 +16,8 @@ pub(crate) const OPERATORS: &[Operator] = &[
         .types(BOOL)
         .outputs(VARIADIC)
         .attributes(&[attribute("then_branch", Kind::Graph), attribute("else_branch", Kind::Graph)])
-        .prepare(check_branches),
+        .prepare(check_branches)
+        .together(run_ifs),
     LOOP.until(10).inputs(3, VARIADIC),
     LOOP.since(11).inputs(2, VARIADIC),
 ];
@@ -42,8 +44,24 @@ fn check_branches(node: &GraphNode) -> Result<Prepared> {
 }
 
 fn run_if(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let branch = if call.scalar(0)? { "then_branch" } else { "else_branch" };
-    call.run_subgraph(call.node.attributes.graph(branch)?, Vec::new())
+    call.run_subgraph(branch(call.node, call.scalar(0)?)?, Vec::new())
+}
+
+/// The runs that take the same branch stay together. A decoder's largest product is in a branch.
+fn run_ifs(calls: &[Call<'_>]) -> Option<Vec<Result<Vec<Tensor>>>> {
+    let conditions = calls.iter().map(|call| call.scalar::<bool>(0).ok());
+    let conditions: Vec<bool> = conditions.collect::<Option<_>>()?;
+    let branches = [branch(calls[0].node, false).ok()?, branch(calls[0].node, true).ok()?];
+    let mut results = [false, true].map(|condition| {
+        let frames = calls.iter().zip(&conditions).filter(|(_, own)| **own == condition);
+        run_subgraphs(branches[usize::from(condition)], frames.map(|(call, _)| call.frame))
+            .into_iter()
+    });
+    Some(conditions.iter().filter_map(|own| results[usize::from(*own)].next()).collect())
+}
+
+fn branch(node: &GraphNode, condition: bool) -> Result<&Subgraph> {
+    node.attributes.graph(if condition { "then_branch" } else { "else_branch" })
 }
 
 /// Checks the signature of a loop's body. Its inputs are the iteration number, the condition and the states; its

@@ -11,13 +11,16 @@ use crate::dtype::{FLOATS, Types};
 use crate::error::{Result, trap, unsupported, unsupported_type};
 use crate::graph::GraphNode;
 use crate::image::stored;
-use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed, vectorised};
+use crate::kernels::{
+    Matrix, MatrixElement, Panels, multiply, multiply_columns, multiply_stack, vectorised,
+};
 use crate::operator::{Kind, Operator, OperatorFn, Prepared, ReserveFn, attribute, operator};
 use crate::shape::{Lines, StridedSpan, broadcast, broadcast_strides, strides, volume, walk};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
 use super::product_cost::{charge_transposed, reserve_products};
+use super::stacked::{StackedProduct, are_f32};
 
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
@@ -25,7 +28,8 @@ pub(crate) const OPERATORS: &[Operator] = &[
     operator("MatMul", |call| run_widened(call, matmul))
         .types(TYPES)
         .inputs(2, 2)
-        .pack::<PackedRight>(pack_right),
+        .pack::<PackedRight>(pack_right)
+        .together(|calls| together(calls, packed_matmul)),
     operator("Gemm", |call| run_widened(call, gemm))
         .types(TYPES)
         .inputs(2, 3)
@@ -35,7 +39,8 @@ pub(crate) const OPERATORS: &[Operator] = &[
             attribute("transA", Kind::Int),
             attribute("transB", Kind::Int),
         ])
-        .pack::<PackedRight>(pack_right),
+        .pack::<PackedRight>(pack_right)
+        .together(|calls| together(calls, packed_gemm)),
 ];
 
 /// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.
@@ -78,6 +83,37 @@ fn run_widened(call: &mut Call<'_>, run: OperatorFn) -> Result<Vec<Tensor>> {
         Ok(right) if right.dtype != call.input(0)?.dtype() => Err(unsupported_type(right.dtype)),
         _ => call.run_widened(run),
     }
+}
+
+/// Calls `run` if the node multiplies the rows of f32 tensors by packed f32 weights.
+fn together(
+    calls: &[Call<'_>],
+    run: impl Fn(&[Call<'_>], &Panels) -> Vec<Result<Vec<Tensor>>>,
+) -> Option<Vec<Result<Vec<Tensor>>>> {
+    let right = calls[0].prepared::<PackedRight>().ok()?;
+    let is_plain = right.dtype == Dtype::F32 && !calls[0].flag("transA", false);
+    (is_plain && are_f32(calls)).then(|| run(calls, &right.panels))
+}
+
+fn packed_matmul(calls: &[Call<'_>], right: &Panels) -> Vec<Result<Vec<Tensor>>> {
+    let right_dims = [right.rows(), right.columns()];
+    let product = StackedProduct {
+        right_dims,
+        reserve: &|call| Ok(reserve_batch(call, &right_dims)?.dims),
+        multiply: &|left, out, threads| multiply_stack(left, &right.as_slice(), out, threads),
+        finish: |_, dims, out| Ok(vec![Tensor::new(dims, out)?]),
+    };
+    product.run(calls)
+}
+
+fn packed_gemm(calls: &[Call<'_>], right: &Panels) -> Vec<Result<Vec<Tensor>>> {
+    let product = StackedProduct {
+        right_dims: [right.rows(), right.columns()],
+        reserve: &|call| Ok(GemmSizes::reserve(call)?.dims),
+        multiply: &|left, out, threads| multiply_stack(left, &right.as_slice(), out, threads),
+        finish: scale_and_add,
+    };
+    product.run(calls)
 }
 
 /// One operand of a batched product, with the shape `[outer.., rows, columns]`.
@@ -149,14 +185,9 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+/// Checks the shapes of a `MatMul`, and charges for it.
+fn reserve_batch<'a>(call: &'a Call<'_>, right_dims: &'a [usize]) -> Result<Batch<'a>> {
     let left = call.input(0)?;
-    let packed = call.prepared::<PackedRight>().ok().map(|right| &right.panels);
-    let packed_dims = packed.map(|packed| [packed.rows(), packed.columns()]);
-    let right_dims = match &packed_dims {
-        Some(dims) => &dims[..],
-        None => call.input(1)?.dims(),
-    };
     let mut batch = Batch::new(left.dims(), right_dims)?;
     let elements = call.reserve_output(&batch.dims, left.dtype())?;
     batch.merge_products(elements);
@@ -164,15 +195,18 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let sizes = [batch.left.rows, batch.right.rows, batch.right.columns];
         reserve_products(call, left.dtype(), volume(&batch.outer)?, sizes)?;
     }
-    let Batch { left: left_operand, right: right_operand, outer, dims } = batch;
-    let threads = call.budget().threads();
-    if let Some(packed) = packed {
-        let mut out = vec![0.0; elements];
-        if elements > 0 {
-            multiply_packed(left_operand.matrix(left.elements()?, 0), packed, &mut out, threads);
-        }
-        return Ok(vec![Tensor::new(dims, out)?]);
+    Ok(batch)
+}
+
+fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    if let Ok(right) = call.prepared::<PackedRight>() {
+        return packed_matmul(std::slice::from_ref(call), &right.panels).remove(0);
     }
+    let left = call.input(0)?;
+    let batch = reserve_batch(call, call.input(1)?.dims())?;
+    let Batch { left: left_operand, right: right_operand, outer, dims } = batch;
+    let elements = volume(&dims)?;
+    let threads = call.budget().threads();
     by_type!(left.data(), [F32 F64 I32 I64 U32 U64], left => {
         let mut out = vec![Default::default(); elements];
         let operands = [&left_operand, &right_operand];
@@ -205,55 +239,76 @@ fn multiply_batch<T: MatrixElement>(
     });
 }
 
+/// A `Gemm` is `count` products of a `[rows, inner]` and an `[inner, columns]` matrix.
+struct GemmSizes {
+    count: usize,
+    rows: usize,
+    inner: usize,
+    columns: usize,
+    left_transposed: bool,
+    /// Those of the output.
+    dims: Vec<usize>,
+}
+
+impl GemmSizes {
+    /// Checks the shapes, and charges for the products.
+    fn reserve(call: &Call<'_>) -> Result<Self> {
+        let left = call.input(0)?;
+        let left_transposed = call.flag("transA", false) && left.rank() > 1;
+        let right_transposed = call.flag("transB", false);
+        let packed = call.prepared::<PackedRight>().ok().map(|right| &right.panels);
+        let inner_axis = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
+        let inner_axis = inner_axis.ok_or_else(|| trap("A must not be a scalar"))?;
+        let lines = Lines::along(left.dims(), inner_axis);
+        // Without `transA`, the leading axes of A are flattened into the rows of a single matrix.
+        let (count, rows) = match left_transposed {
+            true => (lines.outer, lines.inner),
+            false => (1, lines.outer),
+        };
+        let inner = lines.length;
+        let [right_rows, columns] = match packed {
+            Some(packed) => [packed.rows(), packed.columns()],
+            None => matrix_dims(call.input(1)?.dims(), right_transposed)?,
+        };
+        if inner != right_rows {
+            return Err(trap(format!("inner dimensions differ: {inner} in A, {right_rows} in B")));
+        }
+        let mut dims = left.dims().to_vec();
+        dims.remove(inner_axis);
+        dims.push(columns);
+        // An empty output may have a huge `count`, but needs no products.
+        let count = count.min(call.reserve_output(&dims, left.dtype())?);
+        reserve_products(call, left.dtype(), count, [rows, inner, columns])?;
+        if right_transposed && packed.is_none() {
+            charge_transposed(call, left.dtype(), count, [rows, inner, columns])?;
+        }
+        Ok(Self { count, rows, inner, columns, left_transposed, dims })
+    }
+}
+
 /// Computes `alpha · A · B + beta · C`. The scalings and the addition are rounded separately. If
 /// `beta` is 0, C is not read.
 ///
 /// A may have any rank of at least 1. The standard allows this from operator set 29 on; the engine
 /// accepts it in every set. `transA` swaps the last two axes of A.
 fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let GemmSizes { count, rows, inner, columns, left_transposed, dims } =
+        GemmSizes::reserve(call)?;
     let left = call.input(0)?;
-    let left_transposed = call.flag("transA", false) && left.rank() > 1;
-    let right_transposed = call.flag("transB", false);
-    let packed = call.prepared::<PackedRight>().ok().map(|right| &right.panels);
-    let inner_axis = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
-    let inner_axis = inner_axis.ok_or_else(|| trap("A must not be a scalar"))?;
-    let lines = Lines::along(left.dims(), inner_axis);
-    // Without `transA`, the leading axes of A are flattened into the rows of a single matrix.
-    let (count, rows) = match left_transposed {
-        true => (lines.outer, lines.inner),
-        false => (1, lines.outer),
-    };
-    let inner = lines.length;
-    let [right_rows, columns] = match packed {
-        Some(packed) => [packed.rows(), packed.columns()],
-        None => matrix_dims(call.input(1)?.dims(), right_transposed)?,
-    };
-    if inner != right_rows {
-        return Err(trap(format!("inner dimensions differ: {inner} in A, {right_rows} in B")));
-    }
-    let mut dims = left.dims().to_vec();
-    dims.remove(inner_axis);
-    dims.push(columns);
-    let elements = call.reserve_output(&dims, left.dtype())?;
-    // An empty output may have a huge `count`, but needs no products.
-    let count = count.min(elements);
-    reserve_products(call, left.dtype(), count, [rows, inner, columns])?;
-    if right_transposed && packed.is_none() {
-        charge_transposed(call, left.dtype(), count, [rows, inner, columns])?;
-    }
+    let elements = volume(&dims)?;
     let threads = call.budget().threads();
     let product_len = rows.saturating_mul(columns).max(1);
-    if let Some(packed) = packed {
+    if let Ok(right) = call.prepared::<PackedRight>() {
         let left_matrices = matrices(left.elements()?, count, [rows, inner], left_transposed);
         let mut out = vec![0.0; elements];
         for (left, out) in left_matrices.zip(out.chunks_exact_mut(product_len)) {
-            multiply_packed(left, packed, out, threads);
+            multiply_columns(left, &right.panels.as_slice(), out, threads);
         }
         return scale_and_add(call, dims, out);
     }
     by_type!(left.data(), [F32 F64 I32 I64 U32 U64], left => {
         let left_matrices = matrices(left, count, [rows, inner], left_transposed);
-        let right = matrix(call.input(1)?, call.elements(1)?, right_transposed)?;
+        let right = matrix(call.input(1)?, call.elements(1)?, call.flag("transB", false))?;
         let mut out = vec![Default::default(); elements];
         for (left, out) in left_matrices.zip(out.chunks_exact_mut(product_len)) {
             multiply(left, right, out, threads);

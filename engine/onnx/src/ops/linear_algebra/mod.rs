@@ -7,3 +7,4 @@ pub(crate) mod grouped_matmul;
 pub(crate) mod matmul;
 pub(crate) mod product_cost;
 pub(crate) mod spectrum;
+pub(crate) mod stacked;

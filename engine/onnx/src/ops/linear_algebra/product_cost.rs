@@ -1,14 +1,15 @@
 //! The fuel that matrix products and convolutions cost. Their operators call these functions before
 //! they run a kernel.
 //!
-//! A kernel first packs both operands (copies them into its own layout), and then computes the
-//! output in whole tiles, including their padding. Small and narrow products therefore cost more
-//! per multiplication. `steps` is the length of the inner (summed) dimension.
+//! The prices and the counted memory are those of a kernel that packs both operands (copies them into its own
+//! layout), and then computes the output in whole tiles, including their padding. Small and narrow products therefore
+//! cost more per multiplication. They are rules of the protocol, and stay when a kernel does less. `steps` is the
+//! length of the inner (summed) dimension.
 
 use crate::Dtype;
 use crate::call::Call;
 use crate::error::Result;
-use crate::kernels::{BlockShape, Strips, padded_multiplications};
+use crate::kernels::BlockShape;
 use crate::ops::convolution::window_layout::WindowLayout;
 
 /// Price of one multiply-add in the f32 kernel.
@@ -44,6 +45,18 @@ const TAP_MILLIFUEL: u64 = 600;
 const RUN: usize = 16;
 const RUN_MILLIFUEL: u64 = 500;
 
+/// The rows that count for a left operand: strips of six, and a last one of 1, 2, 4 or 6.
+pub(crate) fn padded_rows(rows: usize) -> usize {
+    rows.saturating_add(usize::from(matches!(rows % 6, 3 | 5)))
+}
+
+/// Multiplications per index of the inner dimension for a `[rows, columns]` output, including those for padding.
+fn padded_multiplications(rows: usize, columns: usize) -> usize {
+    // A product with one column is computed as its transpose, which has one row.
+    let (rows, columns) = if columns == 1 { (1, rows) } else { (rows, columns) };
+    padded_rows(rows).saturating_mul(columns.div_ceil(BLOCK).saturating_mul(BLOCK))
+}
+
 /// Charges for `count` products of a `[rows, steps]` and a `[steps, columns]` matrix. For 8-bit products, callers pass
 /// `Dtype::F32`, as the price is the same.
 pub(crate) fn charge_products(
@@ -65,7 +78,7 @@ pub(crate) fn charge_products(
     call.charge(total(&[rows, columns.div_ceil(WRITE_CHUNK)]), WRITE_MILLIFUEL)
 }
 
-/// As [`charge_products`], and reserves memory for one f32 product: the packed left operand, and
+/// As [`charge_products`], and reserves memory for one f32 product: a copy of the left operand, and
 /// a slice for each row of the output.
 pub(crate) fn reserve_products(
     call: &Call<'_>,
@@ -76,7 +89,7 @@ pub(crate) fn reserve_products(
     // Without columns the output is empty and the kernel allocates nothing, however many rows
     // there are.
     if dtype == Dtype::F32 && columns > 0 {
-        call.reserve_scratch(Strips::elements(rows, steps), dtype)?;
+        call.reserve_scratch(padded_rows(rows).saturating_mul(steps), dtype)?;
         call.reserve_list::<&[f32]>(rows)?;
     }
     charge_products(call, dtype, count, [rows, steps, columns])

@@ -12,9 +12,10 @@ use crate::convert::widen;
 use crate::dtype::Types;
 use crate::error::{Result, bad_model, trap, unsupported, unsupported_type};
 use crate::graph::GraphNode;
-use crate::kernels::{BlockPanels, BlockShape, Matrix};
+use crate::kernels::{BlockPanels, BlockShape};
 use crate::operator::{Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::ops::linear_algebra::product_cost::reserve_blockwise_product;
+use crate::ops::linear_algebra::stacked::{StackedProduct, are_f32};
 use crate::{Dtype, Element as _, Tensor};
 
 pub(crate) const OPERATORS: &[Operator] =
@@ -32,7 +33,11 @@ pub(crate) const OPERATORS: &[Operator] =
             attribute("weight_prepacked", Kind::Int),
         ])
         .check(|node| shape_of(node).map(drop))
-        .pack::<BlockPanels>(pack)];
+        .pack::<BlockPanels>(pack)
+        .together(|calls| {
+            let weights = calls[0].prepared().ok()?;
+            are_f32(calls).then(|| multiply_packed(calls, weights))
+        })];
 
 /// Positions of the inputs after the activations.
 const NUMBERS: usize = 1;
@@ -152,7 +157,22 @@ fn multiply(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             &packed_now
         }
     };
-    let BlockShape { steps, columns, .. } = weights.shape;
+    multiply_packed(std::slice::from_ref(call), weights).remove(0)
+}
+
+fn multiply_packed(calls: &[Call<'_>], weights: &BlockPanels) -> Vec<Result<Vec<Tensor>>> {
+    let product = StackedProduct {
+        right_dims: [weights.shape.steps, weights.shape.columns],
+        reserve: &|call| reserve(call, weights.shape),
+        multiply: &|left, out, threads| weights.multiply(left, out, threads),
+        finish: add_bias,
+    };
+    product.run(calls)
+}
+
+/// Returns the dimensions of the output.
+fn reserve(call: &Call<'_>, weights: BlockShape) -> Result<Vec<usize>> {
+    let BlockShape { steps, columns, .. } = weights;
     let left = call.input(0)?;
     let mut dims = left.dims().to_vec();
     if dims.pop() != Some(steps) {
@@ -160,10 +180,12 @@ fn multiply(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     dims.push(columns);
     let elements = call.reserve_output(&dims, Dtype::F32)?;
-    let rows = elements / columns;
-    reserve_blockwise_product(call, rows, weights.shape)?;
-    let mut out = vec![0.0; elements];
-    weights.multiply(Matrix::new(left.elements()?, rows, steps), &mut out, call.budget().threads());
+    reserve_blockwise_product(call, elements / columns, weights)?;
+    Ok(dims)
+}
+
+fn add_bias(call: &Call<'_>, dims: Vec<usize>, mut out: Vec<f32>) -> Result<Vec<Tensor>> {
+    let columns = dims[dims.len() - 1];
     if let Some(bias) = call.optional(BIAS) {
         if bias.len() != columns {
             return Err(trap(format!("bias has {} elements, but N is {columns}", bias.len())));

@@ -5,7 +5,7 @@ use super::quantized::Quantized;
 use super::sequence::Cell;
 use crate::error::{Result, trap};
 use crate::image::stored;
-use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed};
+use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_columns};
 use crate::math::Real;
 use crate::operator::ReserveFn;
 use crate::{Dtype, Tensor};
@@ -54,7 +54,7 @@ stored!(PackedForF32 { 0: Floats, 1: Bytes });
 impl PackedMatrix<f32> for PackedForF32 {
     fn multiply(&self, left: Matrix<'_, f32>, out: &mut [f32], threads: usize) {
         match self {
-            Self::Floats(panels) => multiply_packed(left, panels, out, threads),
+            Self::Floats(panels) => multiply_columns(left, &panels.as_slice(), out, threads),
             Self::Bytes(quantized) => quantized.multiply(left, out, threads),
         }
     }
