@@ -190,19 +190,6 @@ impl Model {
         outputs.into_iter().map(|output| finish(output, budget)).collect()
     }
 
-    /// As [`Model::run_sampled`], for [a step](Run::is_step) of a loop.
-    ///
-    /// # Errors
-    /// As [`Model::run`].
-    pub fn run_step(
-        &self,
-        inputs: Vec<Tensor>,
-        budget: &mut Budget,
-        sink: &mut dyn FnMut(&[u8]),
-    ) -> Result<Vec<Tensor>> {
-        self.run_together(vec![Run { inputs, budget, sink, is_step: true }]).remove(0)
-    }
-
     /// Does several runs at once, so that products read their weights only once. Each has the outputs or the error,
     /// the samples and the fuel that it would have alone. They take the memory of all their budgets together, and the
     /// threads of the first.

@@ -15,7 +15,9 @@ use palisade_onnx::{Budget, Image, Limits, Model};
 use palisade_protocol::digest::{Digest, Tag, sha256, tagged_hash};
 use palisade_protocol::job::DeclineReason;
 
-pub use self::requests::{REQUESTS, deciding_model, ranged_model, run_requests, text_model};
+pub use self::requests::{
+    REQUESTS, deciding_model, ranged_model, request_reports, run_requests, text_model,
+};
 use crate::report::{RunnerReport, RunnerResult};
 
 macro_rules! vectors {

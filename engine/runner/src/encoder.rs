@@ -7,7 +7,7 @@ mod entities;
 
 use std::collections::BTreeSet;
 
-use palisade_onnx::Tensor;
+use palisade_onnx::{Model, Tensor};
 use palisade_requests::cost::{ENTRY_FUEL, LABEL_BYTE_FUEL, SCORE_FUEL, decision_fuel};
 use palisade_requests::{
     Aggregation, Dtype, Entity, Head, InputUsage, Label, Rank, Request, RequestError, Response,
@@ -33,13 +33,13 @@ pub(crate) struct Encoder<'a> {
 }
 
 impl<'a> Encoder<'a> {
-    pub(crate) fn embed(
+    pub(crate) async fn embed(
         self,
         context: &mut RequestContext<'_>,
         text: &str,
     ) -> Result<Response, RequestFailure> {
         let row = self.only_row(context, text, None)?;
-        let outputs = run(context, &row)?;
+        let outputs = run(context, &row).await?;
         let tensor = output(context, &outputs, ports::EMBEDDING)?;
         let width = self.model.card.dimensions.map_or(tensor.len(), |width| width as usize);
         finite_numbers(context, &outputs, ports::EMBEDDING, &[1, width])?;
@@ -54,7 +54,7 @@ impl<'a> Encoder<'a> {
         Ok(Response::Embedding { tensors: vec![embedding], input: row.usage })
     }
 
-    pub(crate) fn classify(
+    pub(crate) async fn classify(
         self,
         context: &mut RequestContext<'_>,
         text: &str,
@@ -62,7 +62,7 @@ impl<'a> Encoder<'a> {
     ) -> Result<Response, RequestFailure> {
         let head = self.head()?;
         let row = self.only_row(context, text, pair)?;
-        let outputs = run(context, &row)?;
+        let outputs = run(context, &row).await?;
         let shape = [1, head.labels.len()];
         let logits = finite_numbers(context, &outputs, ports::LOGITS, &shape)?;
         let scores = finite_numbers(context, &outputs, ports::SCORES, &shape)?;
@@ -84,7 +84,7 @@ impl<'a> Encoder<'a> {
         Ok(Response::Classification { decision, labels, activation, input: row.usage })
     }
 
-    pub(crate) fn find_entities(
+    pub(crate) async fn find_entities(
         self,
         context: &mut RequestContext<'_>,
         text: &str,
@@ -92,7 +92,7 @@ impl<'a> Encoder<'a> {
     ) -> Result<Response, RequestFailure> {
         let labels = &self.head()?.labels;
         let row = self.only_row(context, text, None)?;
-        let outputs = run(context, &row)?;
+        let outputs = run(context, &row).await?;
         let shape = [1, row.ids.len(), labels.len()];
         // The sigmoid of an infinite logit would look like a certain answer.
         finite_numbers(context, &outputs, ports::LOGITS, &shape)?;
@@ -117,7 +117,7 @@ impl<'a> Encoder<'a> {
         Ok(Response::TokenClassification { entities: entities.collect(), input: row.usage })
     }
 
-    pub(crate) fn rank(
+    pub(crate) async fn rank(
         self,
         context: &mut RequestContext<'_>,
         query: &str,
@@ -133,8 +133,20 @@ impl<'a> Encoder<'a> {
         let tokens: Vec<u32> = rows.iter().map(|row| row.usage.tokens).collect();
         context.require_fuel(self.request, self.model.card, &tokens)?;
         let mut ranking = Vec::new();
-        for (row, index) in rows.iter().zip(0..) {
-            let outputs = run(context, row)?;
+        let mut ahead = Vec::new().into_iter();
+        let mut longest = 0;
+        for (at, row) in rows.iter().enumerate() {
+            if ahead.len() == 0 {
+                let no_longer = rows[at..].iter().take_while(|row| row.ids.len() <= longest);
+                let inputs = no_longer.map_while(|row| inputs_of(context.graph, row).ok());
+                ahead = context.run_ahead(inputs).await.into_iter();
+            }
+            let outputs = match ahead.next().and_then(|run| context.accept(run)) {
+                Some(outputs) => outputs,
+                None => run(context, row).await?,
+            };
+            longest = longest.max(row.ids.len());
+            let index = to_u32(at);
             let logit = finite_numbers(context, &outputs, ports::LOGITS, &[1, 1])?[0];
             charge_entry(context, "")?;
             // Unlike the host's C library, the crate `libm` gives the same bits everywhere.
@@ -187,10 +199,17 @@ impl<'a> Encoder<'a> {
     }
 }
 
-fn run(context: &mut RequestContext<'_>, row: &TokenRow) -> Result<Vec<Tensor>, RequestFailure> {
+async fn run(
+    context: &mut RequestContext<'_>,
+    row: &TokenRow,
+) -> Result<Vec<Tensor>, RequestFailure> {
+    context.run_text(inputs_of(context.graph, row)?).await
+}
+
+fn inputs_of(graph: &Model, row: &TokenRow) -> Result<Vec<Tensor>, RequestFailure> {
     let widened = |ids: &[u32]| ids.iter().copied().map(i64::from).collect();
     let mut inputs = Vec::new();
-    for input in context.graph.inputs() {
+    for input in graph.inputs() {
         let elements = match input.name.as_str() {
             ports::INPUT_IDS => widened(&row.ids),
             ports::TOKEN_TYPE_IDS => widened(&row.type_ids),
@@ -202,7 +221,7 @@ fn run(context: &mut RequestContext<'_>, row: &TokenRow) -> Result<Vec<Tensor>, 
         };
         inputs.push(Tensor::new([1, row.ids.len()], elements)?);
     }
-    context.run(inputs)
+    Ok(inputs)
 }
 
 fn output<'t>(

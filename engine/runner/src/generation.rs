@@ -37,7 +37,7 @@ const OPENING_TOKENS_MAX: usize = 16;
 const PROMPT_TOKEN_MEMORY: u64 = 16;
 
 /// Answers a request that has passed `Request::check`.
-pub(crate) fn respond(
+pub(crate) async fn respond(
     context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     request: &Request,
@@ -56,13 +56,13 @@ pub(crate) fn respond(
     };
     // `prepare_prompt` has refused a prompt that is longer than the context.
     let max_tokens = generation.max_tokens.min(model.card.tokens_max - input.tokens);
-    let logits = run.read_prompt(context, max_tokens)?;
-    let end = match run.write(context, logits, max_tokens)? {
+    let logits = run.read_prompt(context, max_tokens).await?;
+    let end = match run.write(context, logits, max_tokens).await? {
         Some(end) => end,
         None if max_tokens == generation.max_tokens => End::MaxTokens,
         None => End::ContextFull,
     };
-    run.finish(context, input, end)
+    run.finish(context, input, end).await
 }
 
 /// The tokens that the model reads, and what its answer begins with.
@@ -170,7 +170,7 @@ struct Generator<'a> {
 
 impl Generator<'_> {
     /// Returns the logits for the first new token, if there is to be one.
-    fn read_prompt(
+    async fn read_prompt(
         &mut self,
         context: &mut RequestContext<'_>,
         max_tokens: u32,
@@ -196,21 +196,25 @@ impl Generator<'_> {
             read += piece.len();
             let rows = if scoring.is_some() { piece.len() } else { usize::from(read == length) };
             let mut following = prompt.iter().skip(read + 1 - rows);
-            self.decoder.read(context, piece, rows, |context, mut logits| {
-                match following.next().zip(scoring) {
-                    Some((id, wanted)) => {
-                        self.scores.prompt.push(logits.score(context, vocabulary, *id, wanted)?);
+            self.decoder
+                .read(context, piece, rows, |context, mut logits| {
+                    match following.next().zip(scoring) {
+                        Some((id, wanted)) => {
+                            self.scores
+                                .prompt
+                                .push(logits.score(context, vocabulary, *id, wanted)?);
+                        }
+                        None => last = Some(logits),
                     }
-                    None => last = Some(logits),
-                }
-                Ok(())
-            })?;
+                    Ok(())
+                })
+                .await?;
         }
         Ok(last)
     }
 
     /// Generates the answer. `None` if it has not ended after `max_tokens`.
-    fn write(
+    async fn write(
         &mut self,
         context: &mut RequestContext<'_>,
         mut next: Option<Logits>,
@@ -236,7 +240,7 @@ impl Generator<'_> {
             }
             // No step follows the last token, since nobody would read its logits.
             if step + 1 < max_tokens {
-                next = Some(self.decoder.step(context, id)?);
+                next = Some(self.decoder.step(context, id).await?);
             }
         }
         Ok(None)
@@ -260,7 +264,7 @@ impl Generator<'_> {
         })
     }
 
-    fn finish(
+    async fn finish(
         mut self,
         context: &mut RequestContext<'_>,
         input: InputUsage,
@@ -276,7 +280,7 @@ impl Generator<'_> {
             }
             _ => (written.clone(), Vec::new()),
         };
-        let (choices, restricted) = self.choices(context, &written, &calls, &end)?;
+        let (choices, restricted) = self.choices(context, &written, &calls, &end).await?;
         let call = |CallRanges { name, arguments }| FunctionCall {
             name: written[name].to_owned(),
             arguments: written[arguments].to_owned(),

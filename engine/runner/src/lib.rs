@@ -30,7 +30,7 @@
 //! # }
 //! ```
 //!
-//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `context`, `task`.
+//! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `responses`, `context`, `task`.
 //! [`check_model`] and [`Trial`] are for clients. [`conformance`] checks that a host computes correct
 //! results.
 //!
@@ -44,18 +44,21 @@ mod context;
 mod encoder;
 pub mod entry;
 mod generation;
+mod graph_runs;
 mod host_memory;
 mod load;
 mod prepared;
 mod reasons;
 pub mod report;
 pub mod request;
+mod responses;
 mod row_runs;
 mod run;
 mod speed;
 mod table;
 mod task;
 mod tensor;
+mod trace;
 mod trial;
 
 pub use host_memory::{check_memory, host_memory};

@@ -8,7 +8,7 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::units::Fuel;
 use thiserror::Error;
 
-use crate::context::CpuClock;
+use crate::graph_runs::CpuClock;
 use crate::report::{RefusalReason, RunnerReport, RunnerResult, TextFacts};
 use crate::request::{LoadRequest, RunRequest, RunnerTask};
 use crate::run::{AcceptedModel, RunFailure};

@@ -34,6 +34,8 @@ pub struct RunRequest {
     pub protocol: u32,
     /// Threads of the run, which change neither results nor fuel.
     pub threads: u16,
+    /// The memory that this host has for the run. It decides only how many requests run at once.
+    pub host_memory_bytes: u64,
 }
 
 impl RunRequest {
@@ -48,6 +50,7 @@ impl RunRequest {
             limits,
             protocol: ENGINE_PROTOCOL,
             threads: local_threads(),
+            host_memory_bytes: limits.memory_bytes,
         }
     }
 }

@@ -77,7 +77,7 @@ impl<'a> RowRuns<'a> {
         Some(position)
     }
 
-    fn run_ahead(&mut self, context: &mut RequestContext<'_>, cost: RunCost) {
+    fn run_ahead(&mut self, context: &RequestContext<'_>, cost: RunCost) {
         // The samples of a run take fewer bytes than it takes fuel.
         let fitting =
             (STACK_FUEL_MAX / cost.fuel.max(1)).min(STACK_BYTES_MAX / cost.peak_bytes.max(1));

@@ -1,4 +1,4 @@
-//! Runs the requests of a job, one after another, and reports the result.
+//! Runs a job, and reports the result.
 //!
 //! A request that fails gets an error as its response. A failure of the whole job that depends only on
 //! model and input is a [`RunFailure`], which validators sign like a result. A failure that this host may
@@ -13,7 +13,6 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use palisade_onnx::{ErrorKind, Image, Model, ModelError};
 use palisade_protocol::attestation::TraceHasher;
-use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::job::{DeclineReason, JobSecret, Outcome};
 use palisade_protocol::job_files::{
     RESPONSE_BYTES_MIN, RequestLimits, RequestRecord, decode_input, encode_output, output_len,
@@ -23,25 +22,19 @@ use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 use palisade_protocol::manifest::{ModelKind, ModelManifest};
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
-use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, REQUEST_FUEL};
-use palisade_requests::{Card, RequestError};
+use palisade_requests::Card;
+use palisade_requests::cost::JSON_BYTE_FUEL;
 use palisade_text::Text;
 
-use crate::context::{CpuClock, GraphRuns, RequestContext, RequestFailure};
+use crate::ENGINE_ONNX;
+use crate::graph_runs::{CpuClock, GraphRuns};
 use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
-use crate::row_runs::{RowRuns, STACK_ROWS_MAX};
+use crate::responses::Responder;
+use crate::row_runs::STACK_ROWS_MAX;
 use crate::table::TableModel;
 use crate::task::Description;
-use crate::{ENGINE_ONNX, task};
-
-/// Processor time for each unit of fuel that is charged outside the graph. The sandbox's limit follows from
-/// the job's fuel *limit*, so a template could otherwise burn minutes and pay for a few instructions.
-const TEXT_NS_PER_FUEL: u64 = 4 * RUN_NS_PER_FUEL;
-/// Further time outside the graph, for the page faults of a new process on a busy host.
-const TEXT_TIME_MIN: Duration = Duration::from_millis(100);
-/// So many rows of a table are read before the first of them is answered. They take at most 8 MiB.
-const ROWS_READ_AHEAD: usize = 1_024;
+use crate::trace::RunningTrace;
 
 /// A failed job. Outcome and code follow from the model and the input alone.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -57,7 +50,7 @@ impl RunFailure {
     }
 
     /// A failure with an outcome that has no codes.
-    fn without_code(outcome: Outcome, remark: impl ToString) -> Self {
+    pub(crate) fn without_code(outcome: Outcome, remark: impl ToString) -> Self {
         Self { outcome, code: 0, remark: remark.to_string() }
     }
 
@@ -106,7 +99,7 @@ impl GraphForm<'_> {
 }
 
 /// Why a job has no output.
-enum JobAbort {
+pub(crate) enum JobAbort {
     Failed(RunFailure),
     /// It has taken too much processor time outside the graph.
     TooSlow,
@@ -119,16 +112,18 @@ impl From<RunFailure> for JobAbort {
 }
 
 /// A job while it runs.
-struct JobExecution<'a> {
+pub(crate) struct JobExecution<'a> {
     request: &'a RunRequest,
     secret: JobSecret,
-    fuel_used: u64,
+    clock: CpuClock,
+    /// The most rows of a table that run together.
+    pub(crate) stack_rows_max: usize,
+    pub(crate) fuel_used: u64,
     /// The zeros that hide which decisions the output has.
-    padding_bytes: u64,
-    runs: GraphRuns,
-    stack_rows_max: usize,
+    pub(crate) padding_bytes: u64,
+    pub(crate) trace: RunningTrace,
     /// Explains the first error among the responses.
-    remark: Option<String>,
+    pub(crate) remark: Option<String>,
 }
 
 /// Runs a loaded model on an input. Declines if the engine panics, or if the length or SHA-256 of the
@@ -157,21 +152,19 @@ fn run_in_stacks(
     // A shorter bundle is refused below.
     let secret = JobSecret::of_bundle(bundle).unwrap_or(JobSecret([0; JobSecret::LEN]));
     let has_text = model.as_ref().is_ok_and(|model| model.text.is_some());
-    let runs = GraphRuns {
-        threads: request.threads.into(),
-        // Reading the clock is a system call, which a model without text steps does not need.
-        clock: clock.filter(|_| has_text).unwrap_or(Duration::default),
-        trace: TraceHasher::new(&request.job, &secret),
-        fuel: 0,
-        cpu: Duration::ZERO,
-    };
+    let hasher = TraceHasher::new(&request.job, &secret);
     let mut job = JobExecution {
         request,
         secret,
+        // Reading the clock is a system call, which a model without text steps does not need.
+        clock: clock.filter(|_| has_text).unwrap_or(Duration::default),
+        stack_rows_max,
         fuel_used: 0,
         padding_bytes: 0,
-        runs,
-        stack_rows_max,
+        trace: match has_text {
+            true => RunningTrace::of_texts(hasher, request.protocol),
+            false => RunningTrace::flat(hasher),
+        },
         remark: None,
     };
     let output = catch_unwind(AssertUnwindSafe(|| job.compute_output(&model?, bundle)));
@@ -197,7 +190,7 @@ fn run_in_stacks(
             return declined(DeclineReason::Crashed, &remark);
         }
     };
-    RunnerReport { trace: Some(job.runs.trace.finish(report.result.blob())), ..report }
+    RunnerReport { trace: Some(job.trace.finish(report.result.blob())), ..report }
 }
 
 impl JobExecution<'_> {
@@ -206,7 +199,7 @@ impl JobExecution<'_> {
         model: &AcceptedModel<'_>,
         bundle: &[u8],
     ) -> Result<Vec<u8>, JobAbort> {
-        let RunRequest { job, model: manifest, limits, protocol, .. } = self.request;
+        let RunRequest { job, model: manifest, limits, protocol, threads, .. } = self.request;
         let setup = model.graph.opening_fuel()
             + model.text.as_ref().map_or(0, Text::setup_fuel)
             + manifest.card.len() as u64 * JSON_BYTE_FUEL;
@@ -224,7 +217,10 @@ impl JobExecution<'_> {
         let text = model.text.as_ref();
         let description =
             Description { manifest, card: card.as_ref(), text, table: table.as_ref() };
-        let responses = self.respond_to_all(graph, &description, &records)?;
+        // The other half is for a tokenizer or a format, which takes its memory beside all requests.
+        let stack_bytes = self.request.host_memory_bytes.min(limits.memory_bytes) / 2;
+        let runs = GraphRuns::new(graph, (*threads).into(), stack_bytes, self.clock);
+        let responses = Responder::new(self, &runs, &description).respond_to_all(&records)?;
         let response_bytes: u64 = responses.iter().map(|response| response.len() as u64).sum();
         let responses = records.iter().zip(&responses).zip(0..);
         let responses: Vec<_> = responses
@@ -236,81 +232,8 @@ impl JobExecution<'_> {
         Ok(output)
     }
 
-    fn respond_to_all(
-        &mut self,
-        graph: &Model,
-        model: &Description<'_>,
-        records: &[RequestRecord<'_>],
-    ) -> Result<Vec<Vec<u8>>, JobAbort> {
-        let start = (self.runs.clock)();
-        let mut responses = Vec::with_capacity(records.len());
-        for records in records.chunks(ROWS_READ_AHEAD) {
-            let read = |record: &RequestRecord<'_>| model.table?.reader.read(record.bytes);
-            let rows = Vec::from_iter(records.iter().map(read));
-            let expected = rows.iter().flatten().filter_map(|row| Some(model.table?.rows_for(row)));
-            let mut runs = RowRuns::new(expected.flatten(), self.stack_rows_max);
-            for (record, row) in records.iter().zip(&rows) {
-                let response = self.within_limits(graph, record, |context| {
-                    task::respond(context, model, &mut runs, record.bytes, row.as_ref())
-                })?;
-                let index = responses.len();
-                responses.push(response.unwrap_or_else(|RequestFailure { error, remark }| {
-                    self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
-                    task::encode_error(error)
-                }));
-                // After each request, so that a job of many slow ones is stopped early.
-                self.check_time(start)?;
-            }
-        }
-        Ok(responses)
-    }
-
-    /// Calls `respond` with the limits of a request, and charges the job. The outer error ends the job: a
-    /// request that lacks fuel only because of its job must not get another response than it would alone.
-    fn within_limits(
-        &mut self,
-        graph: &Model,
-        record: &RequestRecord<'_>,
-        respond: impl FnOnce(&mut RequestContext<'_>) -> Result<Vec<u8>, RequestFailure>,
-    ) -> Result<Result<Vec<u8>, RequestFailure>, RunFailure> {
-        let left = self.fuel_left();
-        // A request is hashed and answered even if its own limit is lower than this.
-        let least = REQUEST_FUEL + record.bytes.len() as u64 * REQUEST_BYTE_FUEL;
-        let mut context = RequestContext::new(graph, &mut self.runs, record.limits, left);
-        let response = context
-            .charge(least)
-            .map_err(RequestFailure::from)
-            .and_then(|()| respond(&mut context));
-        self.padding_bytes += context.padding_bytes();
-        let used = match &response {
-            // The job's limit was the lower one, so the request might have succeeded within its
-            // own.
-            Err(RequestFailure { error: RequestError::FuelExhausted { needed: None }, remark })
-                if left < record.limits.fuel.0 =>
-            {
-                self.fuel_used += left;
-                return Err(RunFailure::without_code(Outcome::FuelExhausted, remark));
-            }
-            _ => context.fuel_used().max(least),
-        };
-        self.charge(used, "answering a request")?;
-        Ok(response)
-    }
-
-    /// Stops the job if its time outside the graph, since `start`, is far beyond the fuel charged there.
-    fn check_time(&self, start: Duration) -> Result<(), JobAbort> {
-        // The graph's time and fuel are left out on both sides. The sandbox limits that time.
-        let time = (self.runs.clock)().saturating_sub(start + self.runs.cpu);
-        let paid = (self.fuel_used - self.runs.fuel).saturating_mul(TEXT_NS_PER_FUEL);
-        if time <= TEXT_TIME_MIN + Duration::from_nanos(paid) {
-            Ok(())
-        } else {
-            Err(JobAbort::TooSlow)
-        }
-    }
-
     /// Work over the limit is not done, but uses up the remaining fuel.
-    fn charge(&mut self, fuel: u64, work: &str) -> Result<(), RunFailure> {
+    pub(crate) fn charge(&mut self, fuel: u64, work: &str) -> Result<(), RunFailure> {
         let left = self.fuel_left();
         self.fuel_used += fuel.min(left);
         if fuel <= left {
@@ -320,7 +243,7 @@ impl JobExecution<'_> {
         Err(RunFailure::without_code(Outcome::FuelExhausted, remark))
     }
 
-    fn fuel_left(&self) -> u64 {
+    pub(crate) fn fuel_left(&self) -> u64 {
         self.request.limits.fuel.0 - self.fuel_used
     }
 }

@@ -1,6 +1,9 @@
 //! Answers one request: decodes and checks it, and passes it to the code of its task.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::task::Poll;
 
 use palisade_protocol::job_files::RESPONSE_BYTES_MIN;
 use palisade_protocol::manifest::ModelManifest;
@@ -33,15 +36,29 @@ pub(crate) struct Description<'a> {
     pub(crate) table: Option<&'a TableModel<'a>>,
 }
 
-/// The bytes of the answer to an encoded request. `coded` is what the table's reader has made of it.
-pub(crate) fn respond(
+impl Description<'_> {
+    fn task(&self) -> Task {
+        self.card.map_or(Task::Tensors, |card| card.task)
+    }
+}
+
+/// How far a request gets without waiting for others.
+pub(crate) enum Progress {
+    /// The bytes of its answer.
+    Answered(Vec<u8>),
+    /// It has passed its check, and is neither for a row nor for tensors.
+    Text(Box<Request>),
+}
+
+/// Begins with an encoded request. `coded` is what the table's reader has made of it.
+pub(crate) fn begin(
     context: &mut RequestContext<'_>,
     model: &Description<'_>,
     runs: &mut RowRuns<'_>,
     bytes: &[u8],
     coded: Option<&CodedRow>,
-) -> Result<Vec<u8>, RequestFailure> {
-    let &Description { manifest, card, text, table } = model;
+) -> Result<Progress, RequestFailure> {
+    let &Description { manifest, card, table, .. } = model;
     // Longer JSON is not parsed.
     let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
     // Parsing has no meter of its own, so its fuel and memory are taken before it begins.
@@ -53,7 +70,7 @@ pub(crate) fn respond(
     if let Some((table, CodedRow { numbers, reference })) = table.zip(coded) {
         charge_padding(context, card, reference.as_deref(), json)?;
         let response = table.respond(context, runs, numbers)?;
-        return encode_answer(context, card, &response);
+        return encode_answer(context, card, &response).map(Progress::Answered);
     }
     let request = Request::from_bytes(bytes)
         .map_err(|error| RequestFailure::new(RequestError::Malformed, error))?;
@@ -63,19 +80,32 @@ pub(crate) fn respond(
         context.charge(comparisons as u64 * NAME_FUEL)?;
     }
     request.check(manifest, card)?;
-    let model_task = card.map_or(Task::Tensors, |card| card.task);
     if let RequestBody::Tensors { tensors, outputs } = request.body {
-        return tensor::respond(context, tensors, &outputs, model_task);
+        return tensor::respond(context, tensors, &outputs, model.task()).map(Progress::Answered);
     }
     charge_padding(context, card, request.reference.as_deref(), json)?;
-    let response = match (&request.body, table, card.zip(text)) {
-        (RequestBody::Table { row }, Some(table), _) => {
-            table.respond(context, runs, &table.table.encode(row)?)?
-        }
-        (_, _, Some((card, text))) => catching_panics(context, TextModel { card, text }, &request)?,
-        _ => return Err(RequestError::WrongTask { model_task }.into()),
+    let (RequestBody::Table { row }, Some(table)) = (&request.body, table) else {
+        return Ok(Progress::Text(Box::new(request)));
     };
-    encode_answer(context, card, &response)
+    let response = table.respond(context, runs, &table.table.encode(row)?)?;
+    encode_answer(context, card, &response).map(Progress::Answered)
+}
+
+/// The bytes of the answer.
+pub(crate) async fn finish(
+    context: &mut RequestContext<'_>,
+    model: &Description<'_>,
+    progress: Progress,
+) -> Result<Vec<u8>, RequestFailure> {
+    let request = match progress {
+        Progress::Answered(bytes) => return Ok(bytes),
+        Progress::Text(request) => request,
+    };
+    let wrong_task = RequestError::WrongTask { model_task: model.task() };
+    let (card, text) = model.card.zip(model.text).ok_or(wrong_task)?;
+    let response =
+        catching_panics(respond_to_text(context, TextModel { card, text }, &request)).await?;
+    encode_answer(context, model.card, &response)
 }
 
 /// A short row pays as much as a long one, so that the job's public fuel says nothing about it.
@@ -102,39 +132,44 @@ fn encode_answer(
 }
 
 /// Text code computes on one thread and cannot change the model. So its panic is the same on every host,
-/// and leaves nothing behind. That of the engine may have been caused by the host.
-fn catching_panics(
-    context: &mut RequestContext<'_>,
-    model: TextModel<'_>,
-    request: &Request,
+/// and leaves nothing behind. That of the engine may have been caused by the host, and is not caught here: the
+/// graph runs while the request waits.
+async fn catching_panics(
+    response: impl Future<Output = Result<Response, RequestFailure>>,
 ) -> Result<Response, RequestFailure> {
-    match catch_unwind(AssertUnwindSafe(|| respond_to_text(context, model, request))) {
-        Ok(response) => response,
-        Err(panic) if context.is_in_graph() => resume_unwind(panic),
-        Err(_) => Err(RequestFailure::new(RequestError::TokenizerFailed, "text code has panicked")),
-    }
+    let mut response = pin!(response);
+    let panicked = |_| {
+        Poll::Ready(Err(RequestFailure::new(
+            RequestError::TokenizerFailed,
+            "text code has panicked",
+        )))
+    };
+    poll_fn(|waker| {
+        catch_unwind(AssertUnwindSafe(|| response.as_mut().poll(waker))).unwrap_or_else(panicked)
+    })
+    .await
 }
 
-fn respond_to_text(
+async fn respond_to_text(
     context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     request: &Request,
 ) -> Result<Response, RequestFailure> {
     let encoder = Encoder { model, request };
     match &request.body {
-        RequestBody::Embedding { text, .. } => encoder.embed(context, text),
+        RequestBody::Embedding { text, .. } => encoder.embed(context, text).await,
         RequestBody::Classification { text, pair, .. } => {
-            encoder.classify(context, text, pair.as_deref())
+            encoder.classify(context, text, pair.as_deref()).await
         }
         RequestBody::TokenClassification { text, aggregation, .. } => {
-            encoder.find_entities(context, text, *aggregation)
+            encoder.find_entities(context, text, *aggregation).await
         }
         RequestBody::Reranking { query, documents, document_tokens, .. } => {
-            encoder.rank(context, query, documents, *document_tokens)
+            encoder.rank(context, query, documents, *document_tokens).await
         }
-        RequestBody::Generation(body) => {
-            Ok(Response::Generation(generation::respond(context, model, request, body)?.into()))
-        }
+        RequestBody::Generation(body) => Ok(Response::Generation(
+            generation::respond(context, model, request, body).await?.into(),
+        )),
         RequestBody::Tensors { .. } | RequestBody::Table { .. } => {
             Err(RequestError::WrongTask { model_task: model.card.task }.into())
         }

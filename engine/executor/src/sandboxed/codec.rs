@@ -31,6 +31,7 @@ pub(super) fn run_request(work: &SeatWork) -> Vec<u8> {
         limits: spec.limits(),
         protocol: work.order.protocol,
         threads: work.allowance.threads,
+        host_memory_bytes: work.allowance.memory_bytes,
     })))
 }
 

@@ -19,7 +19,7 @@ use palisade_requests::{
 use palisade_text::TextFiles;
 
 use super::{FUEL_MAX, MEMORY_BYTES_MAX};
-use crate::{LoadRequest, RunRequest, RunnerResult, load, run};
+use crate::{LoadRequest, RunRequest, RunnerReport, RunnerResult, load, run};
 
 /// The requests of each protocol, from 1 on. Those of a released protocol never change.
 ///
@@ -130,9 +130,21 @@ fn model_named(name: &str) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
 /// # Errors
 /// If a job has no output.
 pub fn run_requests(requests: &str, protocol: u32) -> Result<Vec<String>, Box<dyn Error>> {
+    let reports = request_reports(requests, protocol)?.into_iter();
+    reports.map(|(name, report)| Ok(format!("{name} {}", describe(report)?))).collect()
+}
+
+/// The name of each request, and the report of its job.
+///
+/// # Errors
+/// If the vectors are damaged.
+pub fn request_reports(
+    requests: &str,
+    protocol: u32,
+) -> Result<Vec<(String, RunnerReport)>, Box<dyn Error>> {
     let cases: Vec<Vec<&str>> =
         requests.lines().map(|line| line.splitn(3, ' ').collect()).collect();
-    let mut lines = Vec::new();
+    let mut reports = Vec::new();
     for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
         let task = cases[0][0];
         let (manifest, file) = model_named(task)?;
@@ -140,11 +152,11 @@ pub fn run_requests(requests: &str, protocol: u32) -> Result<Vec<String>, Box<dy
         load::write(load::load(&LoadRequest::of(&manifest), &mut &file[..])?, &mut image)?;
         let image = Image::leak(&image);
         for case in cases {
-            let result = run_request(&manifest, image, case[2], protocol)?;
-            lines.push(format!("{task}/{} {result}", case[1]));
+            let report = run_request(&manifest, image, case[2], protocol)?;
+            reports.push((format!("{task}/{}", case[1]), report));
         }
     }
-    Ok(lines)
+    Ok(reports)
 }
 
 fn run_request(
@@ -152,7 +164,7 @@ fn run_request(
     image: &'static [u8],
     json: &str,
     protocol: u32,
-) -> Result<String, Box<dyn Error>> {
+) -> Result<RunnerReport, Box<dyn Error>> {
     let mut bytes = json.as_bytes().to_vec();
     if let Ok(request) = serde_json::from_str::<Request>(json) {
         // All elements are zero.
@@ -163,7 +175,10 @@ fn run_request(
     let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &[record])?;
     let request =
         RunRequest { protocol, threads: 1, ..RunRequest::local(manifest, &bundle, LIMITS) };
-    let report = run::run(&request, load::read(image).ok_or("a damaged image")?, &bundle, None);
+    Ok(run::run(&request, load::read(image).ok_or("a damaged image")?, &bundle, None))
+}
+
+fn describe(report: RunnerReport) -> Result<String, Box<dyn Error>> {
     let (RunnerResult::Completed { fuel, blob }, Some(trace)) = (&report.result, report.trace)
     else {
         return Err(report.remark.into());

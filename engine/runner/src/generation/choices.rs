@@ -80,7 +80,7 @@ type Spellings = BTreeMap<Vec<u8>, Vec<u32>>;
 impl Generator<'_> {
     /// The members `choices` and `restricted` of a response. `text` is that of the answer, and contains
     /// `calls`.
-    pub(super) fn choices(
+    pub(super) async fn choices(
         &mut self,
         context: &mut RequestContext<'_>,
         text: &str,
@@ -99,7 +99,8 @@ impl Generator<'_> {
             // rest.
             let share = steps_left.div_ceil(sites_left.max(1)).min(CHOICE_STEPS as usize);
             let mut unused = share;
-            let confidence = self.estimate_confidence(context, site, spellings, &mut unused)?;
+            let confidence =
+                self.estimate_confidence(context, site, spellings, &mut unused).await?;
             site.choice.probability = narrow(confidence.among_allowed);
             site.choice.at_least = confidence.is_lower_bound;
             site.choice.unconstrained_probability = narrow(confidence.among_all);
@@ -201,7 +202,7 @@ impl Generator<'_> {
         Ok(())
     }
 
-    fn estimate_confidence(
+    async fn estimate_confidence(
         &mut self,
         context: &mut RequestContext<'_>,
         site: &ChoiceSite,
@@ -223,7 +224,7 @@ impl Generator<'_> {
         let chosen = site.choice.chosen as usize;
         let mut next = Some(chosen);
         while let Some(current) = next
-            && self.score_token(context, tokens.start, &mut values, current, steps_left)?
+            && self.score_token(context, tokens.start, &mut values, current, steps_left).await?
         {
             next = next_to_score(&values, chosen, current);
         }
@@ -300,7 +301,7 @@ impl Generator<'_> {
 
     /// Scores the next token of one value, and of all that have the same tokens before it. They begin
     /// at the answer's token `first`. Returns whether there were enough steps and context for that.
-    fn score_token(
+    async fn score_token(
         &mut self,
         context: &mut RequestContext<'_>,
         first: usize,
@@ -328,7 +329,7 @@ impl Generator<'_> {
             if count(tokens.len()) > self.model.card.tokens_max {
                 return Ok(false);
             }
-            let Some(mut logits) = self.decoder.seek(context, &tokens, steps_left)? else {
+            let Some(mut logits) = self.decoder.seek(context, &tokens, steps_left).await? else {
                 return Ok(false);
             };
             alike.iter().map(|(id, _)| logits.logprob(context, *id)).collect::<Result<_, _>>()?

@@ -54,7 +54,7 @@ impl Decoder {
     }
 
     /// Reads a piece, and passes on the logits after each of its last `rows` tokens.
-    pub(super) fn read(
+    pub(super) async fn read(
         &mut self,
         context: &mut RequestContext<'_>,
         piece: &[u32],
@@ -66,7 +66,7 @@ impl Decoder {
         let ids = Tensor::new([1, piece.len()], piece.iter().copied().map(i64::from).collect())?;
         let mut inputs = vec![ids, number(self.tokens.len())?, number(rows)?];
         inputs.append(&mut self.caches);
-        self.caches = context.run_step(inputs)?;
+        self.caches = context.run_step(inputs).await?;
         self.tokens.extend(piece);
         let logits = self.caches.remove(0);
         let (values, width) = match (logits.elements::<f32>(), logits.dims()) {
@@ -83,7 +83,7 @@ impl Decoder {
     }
 
     /// Reads one token, and returns the logits after it.
-    pub(super) fn step(
+    pub(super) async fn step(
         &mut self,
         context: &mut RequestContext<'_>,
         id: u32,
@@ -92,13 +92,14 @@ impl Decoder {
         self.read(context, &[id], 1, |_, logits| {
             found = Some(logits);
             Ok(())
-        })?;
+        })
+        .await?;
         Ok(found.ok_or(RequestError::BadOutput)?)
     }
 
     /// The logits after `tokens`, which must not be empty. It goes back to where they differ from those
     /// that it has read, which counts as a step. `None` if all that takes more than `steps_left`.
-    pub(super) fn seek(
+    pub(super) async fn seek(
         &mut self,
         context: &mut RequestContext<'_>,
         tokens: &[u32],
@@ -115,7 +116,11 @@ impl Decoder {
         if goes_back {
             self.truncate(context, kept)?;
         }
-        tokens[kept..].iter().try_fold(None, |_, id| self.step(context, *id).map(Some))
+        let mut logits = None;
+        for id in &tokens[kept..] {
+            logits = Some(self.step(context, *id).await?);
+        }
+        Ok(logits)
     }
 
     fn truncate(

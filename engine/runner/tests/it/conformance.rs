@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use palisade_protocol::engine::{CONFORMANCE_DIGEST, CONFORMANCE_DIGEST_1, ENGINE_PROTOCOL};
-use palisade_runner::conformance::{REQUESTS, digest_of, run_requests};
+use palisade_runner::conformance::{REQUESTS, digest_of, request_reports, run_requests};
 use palisade_runner::{ENGINE_ONNX, RunnerResult};
 
 use crate::support::engine;
@@ -41,10 +41,13 @@ fn the_vectors_begin_with_those_of_protocol_1() {
     assert_eq!(digest_of(ENGINE_ONNX, &Vec::from_iter(lines)), CONFORMANCE_DIGEST_1);
 }
 
-/// `verify --rerun` runs the request of an old proof under the newest protocol.
+/// `verify --rerun` runs the request of an old proof under the newest protocol. It compares no trace.
 #[test]
 fn the_models_of_protocol_1_keep_their_answers() {
-    let under = |protocol| run_requests(REQUESTS[0], protocol).unwrap();
+    let under = |protocol| {
+        let reports = request_reports(REQUESTS[0], protocol).unwrap().into_iter();
+        Vec::from_iter(reports.map(|(name, report)| (name, report.result)))
+    };
     assert_eq!(under(ENGINE_PROTOCOL), under(1));
 }
 

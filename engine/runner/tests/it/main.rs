@@ -7,6 +7,7 @@ mod decisions;
 mod digits;
 mod entry;
 mod generation;
+mod groups;
 mod limits;
 mod many_tensors;
 mod mutated_models;

@@ -43,7 +43,7 @@ pub(crate) fn request(model: &ModelManifest, arrays: &[Array], outputs: &[&str])
 }
 
 /// The parts of a job, which a test can change before it runs.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct TestJob {
     pub(crate) model: ModelManifest,
     pub(crate) file: Vec<u8>,

@@ -51,6 +51,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             limits: statement.limits,
             protocol: palisade_protocol::engine::ENGINE_PROTOCOL,
             threads: 1,
+            host_memory_bytes: u64::MAX,
         };
         let report = engine.run(&request, model.file.to_vec().unwrap(), &input.bundle);
         let answer = report.answer().unwrap();
