@@ -233,25 +233,17 @@ impl BlockPanels {
         let panel = self.panel(panel);
         let per_word = 32 / BITS;
         let block_shift = self.shape.block.ilog2();
-        let write = |word: usize, rows: &mut [PanelRow]| {
-            let block = (word * per_word) >> block_shift;
-            let words = panel.words[word];
-            prefetch(&panel.words[word], words_ahead);
-            let zeros = panel.zeros[block];
-            let scales = panel.scales[block];
-            for (nth, row) in rows.iter_mut().enumerate() {
-                *row = weights::<BITS, ZEROS>(&words, nth, &zeros, &scales);
-            }
-        };
+        let block_of = |word: usize| (word * per_word) >> block_shift;
         // Whole words have a loop of their own, whose shifts are constants.
         let mut words = rows.chunks_exact_mut(per_word);
         let mut word = first / per_word;
         for rows in &mut words {
-            write(word, rows);
+            prefetch(&panel.words[word], words_ahead);
+            panel.dequantize::<BITS, ZEROS>(word, block_of(word), rows);
             word += 1;
         }
         if let rest @ [_, ..] = words.into_remainder() {
-            write(word, rest);
+            panel.dequantize::<BITS, ZEROS>(word, block_of(word), rest);
         }
     }
 
@@ -273,6 +265,24 @@ pub(super) struct Panel<'a> {
     pub(super) scales: &'a [PanelRow],
     /// Not read if the matrix has no zero points.
     zeros: &'a [PanelRow],
+}
+
+impl Panel<'_> {
+    /// Writes the weights of the first steps of a word.
+    #[inline(always)]
+    fn dequantize<const BITS: usize, const ZEROS: bool>(
+        &self,
+        word: usize,
+        block: usize,
+        rows: &mut [PanelRow],
+    ) {
+        let words = self.words[word];
+        let zeros = self.zeros[block];
+        let scales = self.scales[block];
+        for (nth, row) in rows.iter_mut().enumerate() {
+            *row = weights::<BITS, ZEROS>(&words, nth, &zeros, &scales);
+        }
+    }
 }
 
 /// The weights of a panel at the `nth` step of these words.

@@ -5,6 +5,7 @@
 use std::io;
 use std::ops::Range;
 
+use super::instructions::prefetch;
 use super::{Matrix, vectorised_with};
 use crate::Buffer;
 use crate::error::Result;
@@ -60,6 +61,13 @@ pub(crate) trait Columns: Sync {
         rows: Range<usize>,
         scratch: &'s mut [PanelRow],
     ) -> [&'s [PanelRow]; PACKED_PANELS_MAX];
+}
+
+/// Prefetches what the next group of panels will pack in place of this row. Packing reads more streams than the
+/// processor can follow by itself.
+#[inline(always)]
+pub(super) fn prefetch_next_group(row: &PanelRow) {
+    prefetch(row, PACKED_PANELS_MAX);
 }
 
 /// Splits `scratch` into panels of `rows` rows, skipping the spare row after each.
@@ -198,7 +206,10 @@ fn pack_rows(matrix: Matrix<'_, f32>, scratch: &mut [PanelRow]) {
             let from = &source[panel * PANEL_WIDTH..];
             let to = &mut scratch[panel * (matrix.rows + 1) + step];
             match from.first_chunk() {
-                Some(full) => *to = *full,
+                Some(full) => {
+                    prefetch_next_group(full);
+                    *to = *full;
+                }
                 None => to[..from.len()].copy_from_slice(from),
             }
         }

@@ -82,10 +82,14 @@ pub(crate) fn fold_lines<T: Copy, A: Copy>(
     };
     let mut out = Vec::with_capacity(lines.count());
     if inner == 1 {
-        let folded = elements.chunks_exact(length);
+        // `extend` would not be inlined, and so not be compiled for these instructions.
         vectorised(
             #[inline(always)]
-            || out.extend(folded.map(|line| fold(line, start, value, join))),
+            || {
+                for line in elements.chunks_exact(length) {
+                    out.push(fold(line, start, value, join));
+                }
+            },
         );
         return out;
     }

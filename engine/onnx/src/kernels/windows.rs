@@ -5,7 +5,9 @@
 
 use std::ops::Range;
 
-use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, split_panels};
+use super::packed::{
+    Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, prefetch_next_group, split_panels,
+};
 use super::{MatrixElement, vectorised, vectorised_with};
 
 /// Padding that an input needs at its end, in elements: [`slide`] reads whole vectors past the last window.
@@ -125,7 +127,10 @@ impl Columns for Windows<'_, f32> {
 #[inline(always)]
 fn copy_panel_row(from: &[f32], to: &mut [f32]) {
     match (from.first_chunk::<PANEL_WIDTH>(), to.first_chunk_mut::<PANEL_WIDTH>()) {
-        (Some(from), Some(to)) => *to = *from,
+        (Some(from), Some(to)) => {
+            prefetch_next_group(from);
+            *to = *from;
+        }
         _ => to.iter_mut().zip(from).for_each(|(to, from)| *to = *from),
     }
 }
