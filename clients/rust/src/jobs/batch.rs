@@ -26,6 +26,8 @@ use crate::models::{JobInput, ModelHandle, count_of};
 /// The estimated fuel at which [`Client::split`] begins another job: about eight seconds. A job's base
 /// price is negligible by then, and separate jobs can run at the same time.
 const SPLIT_FUEL: Fuel = Fuel(8_000_000_000);
+/// So many prompts stay in one job even beyond that, because validators read the weights once for a token of each.
+const PROMPTS_TOGETHER: usize = 8;
 
 /// What a request needs, as far as that is known.
 #[derive(Clone, Copy, Debug)]
@@ -79,12 +81,17 @@ impl ModelHandle {
     pub fn split<'r>(&self, mut requests: &'r [Request], params: &Params) -> Vec<&'r [Request]> {
         let card = text_card(self, requests);
         let mut parts = Vec::new();
-        let fuel = SPLIT_FUEL.min(request_fuel_max(card.as_ref(), params));
+        let fuel_max = request_fuel_max(card.as_ref(), params);
+        let generates = card.as_ref().is_some_and(|card| card.task == Task::Generation);
+        let together = if generates { PROMPTS_TOGETHER } else { 0 };
         let needs = Need::estimate_all(requests, card.as_ref());
         while !requests.is_empty() {
             let left = requests.iter().zip(needs[needs.len() - requests.len()..].iter().copied());
+            let prompts =
+                count_fitting(left.clone().take(together), card.as_ref(), fuel_max, params);
+            let count = count_fitting(left, card.as_ref(), SPLIT_FUEL.min(fuel_max), params);
             // A request that fits no job gets a part of its own, so the loop always advances.
-            let count = count_fitting(left, card.as_ref(), fuel, params).max(1);
+            let count = count.max(prompts).max(1);
             parts.extend(requests.split_off(..count));
         }
         parts

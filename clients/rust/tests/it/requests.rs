@@ -5,8 +5,11 @@ use std::sync::Mutex;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::job_files::{RequestLimits, decode_input};
+use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
-use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
+use palisade_sdk::requests::{
+    Activation, Card, Generation, InputUsage, Label, Prompt, RequestBody, RequestError, Task,
+};
 use palisade_sdk::{Client, JobOrder, ModelHandle, OrderResult, PushOrder, Request, Response};
 use palisade_sdk_fixtures::example::{self, genesis};
 use palisade_sdk_fixtures::fake_node::{example_model, problem};
@@ -343,6 +346,26 @@ fn a_long_list_is_split_into_jobs_that_need_no_resubmission() {
         let parts = client.split(order.model, &tensors).unwrap();
         assert_eq!(parts.iter().map(|part| part.len()).collect::<Vec<_>>(), [16_384, 1]);
     });
+}
+
+#[test]
+fn eight_prompts_share_a_job_unless_they_exceed_its_fuel() {
+    let card = Card { task: Task::Generation, ..card() };
+    let model = example_model("demo/chat").with_card(card.to_bytes()).unwrap();
+    let prompt = Request::from(Generation::new(Prompt::Tokens(vec![1; 500]), 1));
+    let each = prompt.fuel(&card, &[500]).0;
+    // With twenty times the price, one prompt exceeds the fuel at which other requests are split.
+    let mut dear = card.clone();
+    dear.fuel.terms[0].coefficient *= 20;
+    let dear = example_model("demo/chat").with_card(dear.to_bytes()).unwrap();
+    let prompts = vec![prompt; 10];
+    let lengths = |model: &ModelHandle, job_fuel_max| {
+        let params = Params { job_fuel_max: Fuel(job_fuel_max), ..Params::network() };
+        Vec::from_iter(model.split(&prompts, &params).iter().map(|part| part.len()))
+    };
+    assert_eq!(lengths(&model, 1_000 * each), [10]);
+    assert_eq!(lengths(&dear, 1_000 * each), [8, 2]);
+    assert_eq!(lengths(&dear, 70 * each), [3, 3, 3, 1]);
 }
 
 #[test]
