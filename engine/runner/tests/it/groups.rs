@@ -1,14 +1,16 @@
 //! Requests for texts run in groups. Nothing that a validator attests may show that.
 
+use palisade_model_files::npy::Array;
+use palisade_protocol::job::Outcome;
 use palisade_protocol::job_files::{RequestLimits, decode_output};
 use palisade_protocol::units::Fuel;
-use palisade_requests::{Request, Task};
+use palisade_requests::{Dtype, Request, Task};
 use palisade_runner::conformance::text_model;
 use palisade_runner::{RunRequest, RunnerReport};
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::support::{TestJob, engine, fuel};
+use crate::support::{self, TestJob, engine, fuel, outcome};
 
 const TASKS: [Task; 5] = [
     Task::Embedding,
@@ -112,21 +114,16 @@ proptest! {
     }
 }
 
-/// Method: each request allows just what it takes, and the job's limit has no room for opening the model.
+/// Method: requests for tensors need no limit by the card's formula, so theirs can add up to less than the job takes.
 #[test]
 fn a_job_that_runs_out_of_fuel_within_a_group_ends_as_without_groups() {
-    let (mut manifest, file) = text_model(Task::Reranking).unwrap();
-    let mut card = palisade_requests::Card::from_bytes(&manifest.card).unwrap();
-    card.fuel.terms.truncate(1);
-    card.fuel.terms[0].coefficient = 1;
-    manifest.card = card.to_bytes();
-    let request = json!({"task": "reranking", "query": "?", "documents": vec!["a text"; 20]});
-    let request: Request = serde_json::from_value(request).unwrap();
-    let mut job = TestJob::new((manifest, file), &vec![request; 8]);
-    let needed = fuel(&job.run());
-    job.requests.iter_mut().for_each(|(limits, _)| limits.fuel = Fuel(needed / 8 - 1));
-    job.limits.fuel = Fuel(needed - 8);
+    let model = text_model(Task::Embedding).unwrap();
+    let ids = Array { dtype: Dtype::I64, dims: vec![1, 2], elements: vec![0; 16] };
+    let requests = vec![support::request(&model.0, &[ids], &[]); 8];
+    let mut job = TestJob::new(model, &requests);
+    job.limits.fuel = Fuel(fuel(&job.run()) - 1);
+    job.requests.iter_mut().for_each(|(limits, _)| limits.fuel = Fuel(job.limits.fuel.0 / 8));
     let alone = run_with(&job, 0, 1);
-    assert_eq!(crate::support::outcome(&alone), palisade_protocol::job::Outcome::FuelExhausted);
+    assert_eq!(outcome(&alone), Outcome::FuelExhausted);
     assert_eq!(run_with(&job, u64::MAX, 1), alone);
 }
