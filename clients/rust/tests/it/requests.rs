@@ -351,13 +351,13 @@ fn a_long_list_is_split_into_jobs_that_need_no_resubmission() {
 #[test]
 fn eight_prompts_share_a_job_unless_they_exceed_its_fuel() {
     let card = Card { task: Task::Generation, ..card() };
-    let model = example_model("demo/chat").with_card(card.to_bytes()).unwrap();
+    let model = example_model("demo/echo").with_card(card.to_bytes()).unwrap();
     let prompt = Request::from(Generation::new(Prompt::Tokens(vec![1; 500]), 1));
     let each = prompt.fuel(&card, &[500]).0;
     // With twenty times the price, one prompt exceeds the fuel at which other requests are split.
     let mut dear = card.clone();
     dear.fuel.terms[0].coefficient *= 20;
-    let dear = example_model("demo/chat").with_card(dear.to_bytes()).unwrap();
+    let dear = example_model("demo/echo").with_card(dear.to_bytes()).unwrap();
     let prompts = vec![prompt; 10];
     let lengths = |model: &ModelHandle, job_fuel_max| {
         let params = Params { job_fuel_max: Fuel(job_fuel_max), ..Params::network() };
