@@ -12,6 +12,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use palisade_api::Problem;
+use palisade_api::duration::parse_duration_ms;
 use palisade_ledger::PROTOCOL_VERSION;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
 use palisade_protocol::params::Params;
@@ -20,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::plan::{GATEWAY, Isolation};
-use crate::quantity::{amount, duration_ms};
+use crate::quantity::amount;
 
 pub use self::params::{Access, Preset};
 
@@ -342,7 +343,7 @@ impl Manifest {
 fn param_value(value: &toml::Value) -> Option<u64> {
     match value {
         toml::Value::Integer(number) => u64::try_from(*number).ok(),
-        toml::Value::String(text) => amount(text).map(|a| a.0).or_else(|| duration_ms(text)),
+        toml::Value::String(text) => amount(text).map(|a| a.0).or_else(|| parse_duration_ms(text)),
         _ => None,
     }
 }

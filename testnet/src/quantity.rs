@@ -1,4 +1,4 @@
-//! Parses the amounts and durations in manifests and command line arguments.
+//! Parses the amounts in manifests and command line arguments.
 
 use palisade_protocol::units::{Amount, UPAL_PER_PAL};
 
@@ -9,18 +9,6 @@ pub(crate) fn amount(text: &str) -> Option<Amount> {
     match unit {
         "PAL" => number.checked_mul(UPAL_PER_PAL).map(Amount),
         "upal" => Some(Amount(number)),
-        _ => None,
-    }
-}
-
-/// Parses a duration such as `"500ms"`, `"60s"` or `"2m"`, and returns milliseconds.
-#[must_use]
-pub(crate) fn duration_ms(text: &str) -> Option<u64> {
-    let (number, unit) = split_unit(text)?;
-    match unit {
-        "ms" => Some(number),
-        "s" => number.checked_mul(1000),
-        "m" => number.checked_mul(60_000),
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use palisade_api::duration::parse_duration_ms;
 use palisade_operating::address::{self, PublicAddress};
 use palisade_operating::setup::HostOptions;
 use palisade_protocol::names::MemberName;
@@ -35,10 +36,7 @@ pub(crate) struct PaceArgs {
 }
 
 fn parse_interval(text: &str) -> Result<TimeMs, &'static str> {
-    let in_unit =
-        |unit, unit_ms| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(unit_ms);
-    let ms = in_unit("ms", 1).or_else(|| in_unit("s", 1_000));
-    ms.map(TimeMs).ok_or("write a whole number with its unit, such as 300ms or 1s")
+    parse_duration_ms(text).map(TimeMs).ok_or("write a time with its unit, such as 300ms or 1s")
 }
 
 #[cfg(test)]
@@ -54,6 +52,7 @@ mod tests {
         for (access, option, expected) in [
             (Access::Members, None, Ok(100)),
             (Access::Members, Some("300ms"), Ok(300)),
+            (Access::Members, Some("0.3s"), Ok(300)),
             (Access::Members, Some("2s"), Ok(2_000)),
             (Access::Members, Some("99ms"), Err(ErrorCode::Usage)),
             (Access::Members, Some("3s"), Err(ErrorCode::Usage)),
@@ -65,7 +64,7 @@ mod tests {
             let interval = params.map(|params| params.block_interval_ms.0);
             assert_eq!(interval.map_err(|error| error.code), expected, "{access:?} {option:?}");
         }
-        for text in ["", "300", "0.3s", "-1ms", "18446744073709551615s"] {
+        for text in ["", "300", "-1ms", "18446744073709551615s"] {
             assert!(parse_interval(text).is_err(), "{text}");
         }
     }

@@ -2,6 +2,14 @@
 
 use palisade_protocol::params::Params;
 
+/// Reads a duration such as `500ms`, `10s` or `1h 30m` in whole milliseconds.
+#[must_use]
+pub fn parse_duration_ms(text: &str) -> Option<u64> {
+    let duration = humantime::parse_duration(text).ok()?;
+    let is_whole = duration.subsec_nanos().is_multiple_of(1_000_000);
+    u64::try_from(duration.as_millis()).ok().filter(|_| is_whole)
+}
+
 /// Formats milliseconds in the largest unit that fits into them at least twice, rounded down.
 #[must_use]
 pub fn format_duration(ms: u64) -> String {
@@ -25,6 +33,23 @@ pub fn format_blocks(blocks: u64, params: &Params) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_is_read_only_with_its_unit_and_in_whole_milliseconds() {
+        for (text, expected) in [
+            ("0ms", 0),
+            ("500ms", 500),
+            ("500 ms", 500),
+            ("0.3s", 300),
+            ("2m", 120_000),
+            ("1h 30m", 5_400_000),
+        ] {
+            assert_eq!(parse_duration_ms(text), Some(expected), "{text}");
+        }
+        for text in ["", "300", "ms", "-1ms", "1500us", "5 PAL", "18446744073709551615s"] {
+            assert_eq!(parse_duration_ms(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn durations_have_one_unit() {

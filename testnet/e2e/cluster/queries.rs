@@ -110,7 +110,7 @@ fn logs_are_filtered_by_time_and_event(net: &Cluster) {
     assert!(alice.len() == 1 && alice[0]["node"] == "alice", "{alice:?}");
     assert_eq!(logs(net, &["--event", "timestamp"]).len(), 0, "field names must not match");
     net.assert_holds(&["log(alice, \"node_started\") == 1", "log(alice, \"timestamp\") == 0"]);
-    for bad in ["soon", "30", "1.5s", "99999999999999999999s"] {
+    for bad in ["soon", "30", "1500us", "99999999999999999999s"] {
         let message = net.try_testnet("logs", &["--since", bad]).assert_error(78, "testnet.config");
         assert!(message.contains("--since") && message.contains("10s"), "{message}");
     }

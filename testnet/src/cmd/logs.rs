@@ -186,7 +186,8 @@ a panic's second line
         let since = parse_since("30s").unwrap();
         assert!((29_000..=31_000).contains(&(now.0 - since.0)));
         assert!(parse_since("2m").unwrap() < since);
-        for bad in ["", "30", "s", "-30s", "30 seconds", "1.5s", "soon", "30h"] {
+        assert!(parse_since("1h").unwrap() < parse_since("59m").unwrap());
+        for bad in ["", "30", "s", "-30s", "soon"] {
             let error = parse_since(bad).unwrap_err();
             let error = error.downcast_ref::<palisade_api::Problem>().unwrap();
             assert_eq!((error.exit_code, error.code.as_str()), (78, "testnet.config"), "{bad}");

@@ -16,10 +16,11 @@ use std::time::Duration;
 use anyhow::Result;
 use serde::Serialize;
 
+use palisade_api::duration::parse_duration_ms;
+
 use crate::cli::{Context, Output};
 use crate::error;
 use crate::manifest::Manifest;
-use crate::quantity::duration_ms;
 use crate::terminal::print_data;
 
 /// Prints a document as JSON, or the text of `human`, depending on `--output`.
@@ -49,7 +50,7 @@ fn manifest_of(names: &[String], chain_name: &str, workers: Option<u8>) -> Resul
 
 /// Parses a duration such as `500ms` or `2m`. The error names the command line option `flag`.
 fn parse_duration(flag: &str, text: &str) -> Result<Duration> {
-    let milliseconds = duration_ms(text).ok_or_else(|| {
+    let milliseconds = parse_duration_ms(text).ok_or_else(|| {
         error::config(format!("{flag}: `{text}` is not a duration"), "write 500ms, 10s or 2m")
     })?;
     Ok(Duration::from_millis(milliseconds))

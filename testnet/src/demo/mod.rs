@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use palisade_api::duration::parse_duration_ms;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::{Deadline, Stopwatch};
 use serde::Serialize;
@@ -32,7 +33,6 @@ use crate::files::NetDir;
 use crate::manifest::Manifest;
 use crate::net::Lifetime;
 use crate::net_lock::NetLock;
-use crate::quantity::duration_ms;
 use crate::setup::NetSetup;
 use crate::terminal::print_data;
 use demo_net::DemoNet;
@@ -135,7 +135,7 @@ impl DemoCommand {
     /// the time is over or the testnet could not be stopped.
     pub fn run(self, context: &Context) -> Result<()> {
         let clock = Stopwatch::start();
-        let timeout = duration_ms(&self.timeout).ok_or_else(|| {
+        let timeout = parse_duration_ms(&self.timeout).ok_or_else(|| {
             let detail = format!("--timeout: `{}` is not a duration", self.timeout);
             error::config(detail, "use a duration such as 120s or 2m")
         })?;

@@ -10,8 +10,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use palisade_api::duration::parse_duration_ms;
+
 use crate::plan::LinkDelay;
-use crate::quantity::duration_ms;
 
 /// Maximum delay of a link in one direction.
 const DELAY_MS_MAX: u64 = 10_000;
@@ -56,7 +57,7 @@ impl LinkFault {
 
 /// Parses the delay of a link in one direction and returns milliseconds.
 pub(crate) fn delay_ms(text: &str) -> Result<u64, String> {
-    let parsed = duration_ms(text).filter(|ms| *ms <= DELAY_MS_MAX);
+    let parsed = parse_duration_ms(text).filter(|ms| *ms <= DELAY_MS_MAX);
     parsed.ok_or_else(|| format!("`{text}` is not a delay like 80ms, at most 10s"))
 }
 
