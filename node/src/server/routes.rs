@@ -1,10 +1,12 @@
 //! Route table of the HTTP API, in which `dispatch` looks up each request. A path that matches no
 //! row gets 404, and a known path with the wrong method gets 405.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use matchit::Router;
 use palisade_api::endpoints::{self, Endpoint, Method};
 use palisade_protocol::limits::{SIGNED_TX_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
@@ -23,7 +25,7 @@ use super::response::{ApiResult, IntoResponse};
 pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = ApiResult> + Send>>;
 pub(crate) type Handler = fn(Arc<ApiState>, ApiRequest) -> HandlerFuture;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ListenerKind {
     /// The HTTP API, open to everybody who can connect.
     Public,
@@ -53,6 +55,14 @@ pub(crate) struct Route {
     /// Whether the handler returns without waiting for anything.
     pub(crate) is_sync: bool,
     pub(crate) handler: Handler,
+}
+
+impl Route {
+    /// Load balancers probe with HEAD. The listener leaves the body out.
+    fn methods(&self) -> impl Iterator<Item = &'static str> {
+        let head = (self.class == CostClass::Health).then_some("HEAD");
+        std::iter::once(self.method.as_str()).chain(head)
+    }
 }
 
 impl std::fmt::Debug for Route {
@@ -236,47 +246,35 @@ pub(crate) enum RouteMatch {
     NotFound,
 }
 
-/// Looks up the route for a method and a path. At most one route matches, because no two patterns
-/// of a method overlap. As in OpenAPI, a literal path such as `/v1/jobs/estimate` takes precedence
-/// over a pattern such as `/v1/jobs/{}`, even if only the pattern has the method.
-pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> RouteMatch {
-    let routes = ROUTES.iter().filter(|route| route.listener == listener);
-    let has_literal_route = routes.clone().any(|route| route.path == path);
-    let mut methods = Vec::new();
-    for route in routes.filter(|route| !has_literal_route || route.path == path) {
-        let Some(path_params) = match_path(route.path, path) else {
-            continue;
-        };
-        // Load balancers probe with HEAD. The listener leaves the body out.
-        let head = (route.class == CostClass::Health).then_some("HEAD");
-        if route.method.as_str() == method || head == Some(method) {
-            return RouteMatch::Route(route, path_params);
-        }
-        methods.push(route.method.as_str());
-        methods.extend(head);
+/// For each listener, the routes of each path.
+static ROUTERS: LazyLock<BTreeMap<ListenerKind, Router<Vec<&Route>>>> = LazyLock::new(|| {
+    let mut by_path = BTreeMap::<_, Vec<_>>::new();
+    for route in ROUTES {
+        by_path.entry((route.listener, route.path)).or_default().push(route);
     }
-    match methods.is_empty() {
-        true => RouteMatch::NotFound,
-        false => RouteMatch::OtherMethod(methods),
+    let mut routers = BTreeMap::<_, Router<_>>::new();
+    for ((listener, path), routes) in by_path {
+        // matchit wants names, although handlers take the values by position.
+        let pattern = path.replace("{}", "{segment}").replace("{..}", "{*rest}");
+        routers.entry(listener).or_default().insert(pattern, routes).expect("no paths conflict");
     }
-}
+    routers
+});
 
-/// The values of the `{}` segments, if the path fits the pattern.
-fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
-    let mut pattern = pattern.split('/');
-    let mut path = path.split('/');
-    let mut path_params = Vec::new();
-    loop {
-        match (pattern.next(), path.next()) {
-            (None, None) => return Some(path_params),
-            (Some("{}"), Some(value)) if !value.is_empty() => path_params.push(value.to_owned()),
-            (Some("{..}"), Some(first)) if !first.is_empty() => {
-                let segments: Vec<&str> = std::iter::once(first).chain(&mut path).collect();
-                path_params.push(segments.join("/"));
-            }
-            (Some(literal), Some(value)) if literal == value => {}
-            _ => return None,
+/// Looks up the route for a method and a path. As in OpenAPI, a literal path such as
+/// `/v1/jobs/estimate` takes precedence over a pattern such as `/v1/jobs/{}`, even if only the
+/// pattern has the method.
+pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> RouteMatch {
+    let found = ROUTERS.get(&listener).and_then(|router| router.at(path).ok());
+    let found = found.filter(|found| found.params.iter().all(|(_, value)| !value.is_empty()));
+    let Some(found) = found else { return RouteMatch::NotFound };
+    let routes = found.value.iter().copied();
+    match routes.clone().find(|route| route.methods().any(|it| it == method)) {
+        Some(route) => {
+            let values = found.params.iter().map(|(_, value)| value.to_owned());
+            RouteMatch::Route(route, values.collect())
         }
+        None => RouteMatch::OtherMethod(routes.flat_map(Route::methods).collect()),
     }
 }
 
@@ -347,10 +345,17 @@ mod tests {
 
     #[test]
     fn the_name_of_a_tile_has_any_number_of_segments() {
-        let matched = |path| match_path("/tile/{}/{..}", path);
-        assert_eq!(matched("/tile/0/007").unwrap(), ["0", "007"]);
-        assert_eq!(matched("/tile/1/x001/234.p/5").unwrap(), ["1", "x001/234.p/5"]);
-        assert_eq!([matched("/tile/0"), matched("/tile/0/")], [None, None]);
+        let matched = |name: &str| match find_route(
+            ListenerKind::Public,
+            "GET",
+            &format!("/v1/history/tile/{name}"),
+        ) {
+            RouteMatch::Route(_, values) => Some(values),
+            _ => None,
+        };
+        assert_eq!(matched("0/007").unwrap(), ["0", "007"]);
+        assert_eq!(matched("1/x001/234.p/5").unwrap(), ["1", "x001/234.p/5"]);
+        assert_eq!([matched("0"), matched("0/")], [None, None]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::body;
-use super::router::{self, RouteMatch};
+use super::router::{RouteMatch, Router};
 use crate::apis::gateway::Gateway;
 use crate::apis::protocol::Protocol;
 use crate::apis::register::page;
@@ -42,7 +42,7 @@ const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct RequestDispatcher {
     gateway: Arc<Gateway>,
-    routes: Vec<Route>,
+    router: Router,
     access: Arc<AccessControl>,
     request_permits: Arc<Semaphore>,
     readiness: ReadinessProbe,
@@ -126,7 +126,7 @@ impl RequestDispatcher {
     ) -> Result<Self, Problem> {
         Ok(Self {
             gateway,
-            routes: routes::all(),
+            router: Router::new(routes::all()),
             access,
             request_permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
             readiness: ReadinessProbe::new()?,
@@ -141,7 +141,7 @@ impl RequestDispatcher {
         body: IncomingBody,
     ) -> palisade_http::Response {
         let started = palisade_clock::now();
-        let target = router::find(&self.routes, http.uri.path());
+        let target = self.router.find(http.uri.path());
         let (name, protocol) = match target.routes.first() {
             Some(route) => (route.name, route.protocol),
             None if target.path.starts_with("/v2/") => ("none", Protocol::Inference),

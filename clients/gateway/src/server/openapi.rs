@@ -124,7 +124,7 @@ fn complete(operation: &mut Operation, route: &Route) {
         let parameter = parameter.schema(Some(String::schema())).build();
         operation.parameters.get_or_insert_default().push(parameter.into());
     };
-    for name in route.pattern.split('{').skip(1).filter_map(|rest| rest.split([':', '}']).next()) {
+    if let Some(name) = route.parameter_name() {
         add(ParameterBuilder::new()
             .name(name)
             .parameter_in(ParameterIn::Path)

@@ -63,7 +63,7 @@ where
 
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// `{name}` matches one segment of the path. One `{name:.+}` may match several.
+    /// It has at most one parameter. `{name}` matches one segment of the path, and `{model:.+}` several.
     pub(crate) pattern: &'static str,
     /// The label in metrics.
     pub(crate) name: &'static str,
@@ -73,9 +73,8 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Its pattern up to the first parameter.
-    pub(super) fn prefix(&self) -> &'static str {
-        self.pattern.split_once('{').map_or(self.pattern, |(prefix, _)| prefix)
+    pub(super) fn parameter_name(&self) -> Option<&'static str> {
+        self.pattern.split_once('{')?.1.split([':', '}']).next()
     }
 
     /// Whether it needs no token.

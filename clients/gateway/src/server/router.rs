@@ -1,10 +1,16 @@
-//! Finds the routes of a request's path.
+//! [`Router`]: finds the routes of a request's path.
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 
 use crate::server::route::Route;
+
+/// In a pattern. Clients send the slash of a model's name as it is, or as %2F.
+const MODEL_NAME: &str = "{model:.+}";
+
+/// Such a name ends what matchit can match, so the patterns that go on after it share an entry.
+pub(super) struct Router(matchit::Router<Vec<Route>>);
 
 /// What a path leads to.
 pub(super) struct RouteMatch<'a> {
@@ -12,44 +18,50 @@ pub(super) struct RouteMatch<'a> {
     pub(super) path: String,
     /// The routes of the first pattern that matches, one for each method.
     pub(super) routes: Vec<&'a Route>,
-    /// The parameters in that pattern, with their decoded values.
+    /// The parameter in that pattern, with its decoded value.
     pub(super) parameters: Vec<(&'static str, String)>,
 }
 
-pub(super) fn find<'a>(all: &'a [Route], path: &str) -> RouteMatch<'a> {
-    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
-    let path = format!("/{}", segments.join("/"));
-    let decoded = percent_decode_str(&path).decode_utf8_lossy();
-    // Most patterns differ from the path before their first parameter.
-    let mut likely = all.iter().filter(|route| decoded.starts_with(route.prefix()));
-    let found = likely.find_map(|route| Some((route.pattern, capture(route.pattern, &segments)?)));
-    let (pattern, parameters) = found.unwrap_or_default();
-    let routes = all.iter().filter(|route| route.pattern == pattern).collect();
-    RouteMatch { path, routes, parameters }
+impl Router {
+    pub(super) fn new(routes: Vec<Route>) -> Self {
+        let mut by_pattern = BTreeMap::<_, Vec<_>>::new();
+        for route in routes {
+            let pattern = match route.pattern.split_once(MODEL_NAME) {
+                Some((start, _)) => format!("{start}{{*model}}"),
+                None => route.pattern.to_owned(),
+            };
+            by_pattern.entry(pattern).or_default().push(route);
+        }
+        let mut router = matchit::Router::new();
+        for (pattern, routes) in by_pattern {
+            router.insert(pattern, routes).expect("no patterns conflict");
+        }
+        Self(router)
+    }
+
+    pub(super) fn find(&self, path: &str) -> RouteMatch<'_> {
+        let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+        let path = format!("/{}", segments.join("/"));
+        let found = self.0.at(&path).ok().and_then(|found| {
+            let (pattern, parameters) = found.value.iter().find_map(|route| {
+                let parameters = found.params.iter().map(|(_, text)| parameter(route, text));
+                Some((route.pattern, parameters.collect::<Option<Vec<_>>>()?))
+            })?;
+            Some((found.value.iter().filter(|it| it.pattern == pattern).collect(), parameters))
+        });
+        let (routes, parameters) = found.unwrap_or_default();
+        RouteMatch { path, routes, parameters }
+    }
 }
 
-/// The parameters of a pattern; `None` if the segments of a path do not match it.
-fn capture(pattern: &'static str, mut segments: &[&str]) -> Option<Vec<(&'static str, String)>> {
-    let extra_segments = segments.len().checked_sub(pattern.matches('/').count())?;
-    let mut parameters = Vec::new();
-    for part in pattern.split('/').skip(1) {
-        let count = if part.contains(":.+}") { 1 + extra_segments } else { 1 };
-        let text = match segments.split_off(..count)? {
-            [segment] => Cow::Borrowed(*segment),
-            several => Cow::Owned(several.join("/")),
-        };
-        // Clients send the slash of a model's name as it is, or as %2F.
-        let value = percent_decode_str(&text).decode_utf8_lossy();
-        match part.strip_prefix('{').and_then(|rest| rest.split([':', '}']).next()) {
-            Some(name) => {
-                let (_, suffix) = part.split_once('}')?;
-                parameters.push((name, value.strip_suffix(suffix)?.to_owned()));
-            }
-            None if part == value => {}
-            None => return None,
-        }
-    }
-    segments.is_empty().then_some(parameters)
+/// The name and value of a route's parameter; `None` unless `text` ends as the route does.
+fn parameter(route: &Route, text: &str) -> Option<(&'static str, String)> {
+    let name = route.parameter_name()?;
+    let end = route.pattern.split_once(MODEL_NAME).map_or("", |(_, end)| end);
+    // An encoded slash begins no segment, but a client may encode the colon of `:predict`.
+    let (suffix, segments) = end.split_at(end.find('/').unwrap_or(end.len()));
+    let value = percent_decode_str(text.strip_suffix(segments)?).decode_utf8_lossy();
+    Some((name, value.strip_suffix(suffix)?.to_owned()))
 }
 
 #[cfg(test)]
@@ -58,19 +70,34 @@ mod tests {
 
     #[test]
     fn only_the_name_of_a_model_may_contain_slashes() {
-        let all = crate::server::routes::all();
+        let router = Router::new(crate::server::routes::all());
         for (path, pattern, value) in [
             ("/v2/models/a/b/infer", "/v2/models/{model:.+}/infer", "a/b"),
             ("//v2/models/a%2Fb/infer/", "/v2/models/{model:.+}/infer", "a/b"),
             ("/v2/models/infer", "/v2/models/{model:.+}", "infer"),
             ("/v1/models/a/b:predict", "/v1/models/{model:.+}:predict", "a/b"),
+            ("/v1/models/a%3Apredict", "/v1/models/{model:.+}:predict", "a"),
+            ("/v2/models/a%2Finfer", "/v2/models/{model:.+}", "a/infer"),
+            ("/models/a/b/rerank", "/models/{model:.+}/rerank", "a/b"),
             ("/v1/proofs/a", "/v1/proofs/{id}", "a"),
+            ("/v1/proofs/a/checkpoint", "/v1/proofs/{id}/checkpoint", "a"),
         ] {
-            let target = find(&all, path);
+            let target = router.find(path);
             assert_eq!((target.routes[0].pattern, &*target.parameters[0].1), (pattern, value));
         }
         for path in ["/", "*", "/v1/proofs/a/b", "/v2/health/live/a", "/v2%2Fhealth/live"] {
-            assert!(find(&all, path).routes.is_empty(), "{path}");
+            assert!(router.find(path).routes.is_empty(), "{path}");
+        }
+    }
+
+    #[test]
+    fn every_route_is_found() {
+        let router = Router::new(crate::server::routes::all());
+        for route in crate::server::routes::all() {
+            let target = router.find(&route.pattern.replace(MODEL_NAME, "a").replace("{id}", "a"));
+            let found = target.routes.iter().find(|it| it.method == route.method);
+            assert_eq!(found.map(|it| it.pattern), Some(route.pattern));
+            assert_eq!(target.parameters.len(), route.pattern.matches('{').count());
         }
     }
 
