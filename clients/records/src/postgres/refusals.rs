@@ -58,8 +58,12 @@ pub(super) fn shared_sessions() -> Problem {
 }
 
 pub(super) fn is_certificate(error: &sqlx::Error) -> bool {
-    matches!(error, sqlx::Error::Io(_) | sqlx::Error::Tls(_))
-        && error.to_string().contains("invalid peer certificate")
+    let cause = match error {
+        sqlx::Error::Io(error) => error.get_ref().and_then(|cause| cause.downcast_ref()),
+        sqlx::Error::Tls(cause) => cause.downcast_ref(),
+        _ => None,
+    };
+    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 /// Says whether an error means damage, a full disk, or that the database may work again later.
