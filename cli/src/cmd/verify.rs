@@ -75,6 +75,8 @@ pub(crate) struct VerifyArgs {
 struct VerifyFindings {
     report: Report,
     source_fault: Option<SourceFault>,
+    /// Why sources have failed.
+    source_errors: Vec<String>,
     rerun: Option<Rerun>,
     extracted: Vec<String>,
 }
@@ -162,6 +164,7 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
         Err(failure) => VerifyFindings {
             report: failure.into(),
             source_fault: None,
+            source_errors: Vec::new(),
             rerun: None,
             extracted: Vec::new(),
         },
@@ -218,12 +221,16 @@ fn examine(
     let verification = verifier.verify(proof);
     let source_fault = SourceFault::of(&verification);
     // Another chain is no failure of the source, and the headline reports it.
-    for problem in verification.source_errors.iter().filter(|it| it.code != ErrorCode::ChainOther) {
-        warn("a source failed", &problem.detail);
+    let failures =
+        verification.source_errors.into_iter().filter(|it| it.code != ErrorCode::ChainOther);
+    let source_errors: Vec<_> = failures.map(|problem| problem.detail).collect();
+    for detail in &source_errors {
+        warn("a source failed", detail);
     }
     let mut findings = VerifyFindings {
         report: verification.report,
         source_fault,
+        source_errors,
         rerun: None,
         extracted: Vec::new(),
     };
@@ -244,8 +251,8 @@ fn examine(
 }
 
 impl VerifyFindings {
-    fn not_reproduced(&self) -> Option<NotReproduced> {
-        match self.rerun {
+    fn not_reproduced(&self) -> Option<&NotReproduced> {
+        match &self.rerun {
             Some(Rerun::NotReproduced(cause)) => Some(cause),
             _ => None,
         }
@@ -294,6 +301,13 @@ impl VerifyFindings {
         };
         let is_false = verdict == Verdict::False;
         let code = if is_false { ErrorCode::ProofFalse } else { ErrorCode::ProofUndecided };
+        let unfinished = match self.not_reproduced() {
+            Some(NotReproduced::Unfinished(cause)) => Some(cause),
+            _ => None,
+        };
+        let causes = self.source_errors.iter().chain(unfinished);
+        let detail =
+            causes.fold(detail, |text, cause| text + "; " + &palisade_api::printable(cause));
         Some(Problem::new(code, detail).hint(hint))
     }
 }

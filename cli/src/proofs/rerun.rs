@@ -32,7 +32,7 @@ pub(crate) enum Rerun {
     NotReproduced(NotReproduced),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum NotReproduced {
     Different,
     /// The checkpoint includes the job, so the validators or this machine are at fault.
@@ -42,7 +42,8 @@ pub(crate) enum NotReproduced {
         conformance: Digest,
     },
     Withheld,
-    Unfinished,
+    /// The cause may quote the file.
+    Unfinished(String),
 }
 
 /// `report` is the verifier's on this proof, and must not be false.
@@ -82,7 +83,7 @@ pub(crate) fn compare(
     let limits = bounded(proof.statement().limits);
     let unfinished = |detail: &str| {
         warn("the run did not finish", detail);
-        NotReproduced::Unfinished
+        NotReproduced::Unfinished(detail.to_owned())
     };
     let input = encode_input(&JobSecret([0; JobSecret::LEN]), &[request])
         .map_err(|error| unfinished(&error.to_string()))?;
@@ -115,30 +116,30 @@ fn bounded(limits: JobLimits) -> JobLimits {
 }
 
 impl NotReproduced {
-    pub(crate) const fn verdict(self) -> Verdict {
+    pub(crate) const fn verdict(&self) -> Verdict {
         match self {
             Self::Different | Self::DifferentFromChain => Verdict::False,
-            Self::OtherEngine { .. } | Self::Withheld | Self::Unfinished => Verdict::Undecided,
+            Self::OtherEngine { .. } | Self::Withheld | Self::Unfinished(_) => Verdict::Undecided,
         }
     }
 
     /// The stable name in JSON.
-    pub(crate) const fn code(self) -> &'static str {
+    pub(crate) const fn code(&self) -> &'static str {
         match self {
             Self::Different => "rerun_differs",
             Self::DifferentFromChain => "rerun_differs_from_chain",
             Self::OtherEngine { .. } => "rerun_other_engine",
             Self::Withheld => "rerun_withheld",
-            Self::Unfinished => "rerun_unfinished",
+            Self::Unfinished(_) => "rerun_unfinished",
         }
     }
 
-    pub(crate) fn headline(self) -> String {
+    pub(crate) fn headline(&self) -> String {
         let verdict = if self.verdict() == Verdict::False { "False" } else { "Undecided" };
         format!("{verdict}: {self}.")
     }
 
-    pub(crate) const fn next_step(self) -> &'static str {
+    pub(crate) const fn next_step(&self) -> &'static str {
         match self {
             Self::Different => {
                 "Do not rely on this file. palisade node check tests this machine's engine."
@@ -154,7 +155,7 @@ impl NotReproduced {
             Self::Withheld => {
                 "Ask the sender for a proof with both, or run palisade verify FILE without --rerun."
             }
-            Self::Unfinished => {
+            Self::Unfinished(_) => {
                 "Check this machine with palisade node check, or run palisade verify FILE without --rerun."
             }
         }
@@ -175,7 +176,7 @@ impl fmt::Display for NotReproduced {
             Self::Withheld => f.write_str(
                 "--rerun needs request and response, and the file does not disclose both",
             ),
-            Self::Unfinished => f.write_str("this machine could not finish the run"),
+            Self::Unfinished(_) => f.write_str("this machine could not finish the run"),
         }
     }
 }

@@ -133,20 +133,15 @@ def _read_failure(child: subprocess.Popen[bytes], stderr: IO[bytes]) -> Palisade
     """Logs the command's progress until it ends. A command that fails prints its error as JSON."""
     text = ""
     error = None
-    warning = ""
     with stderr:
         for line in stderr:
             text = line.decode(errors="replace").rstrip()
             _LOG.info("%s", text)
-            if text.startswith("warning: "):
-                warning = f"; {text}"
-            elif warning and text.lstrip().startswith("| "):
-                warning += text.lstrip().removeprefix("|")
             with suppress(ValueError, KeyError, TypeError):
                 problem = json.loads(text)
                 is_unavailable = problem["exit_code"] == _EXIT_UNAVAILABLE
                 kind = UnavailableError if is_unavailable else PalisadeError
-                error = kind(problem["code"], problem["detail"] + warning, problem["hint"])
+                error = kind(problem["code"], problem["detail"], problem["hint"])
     if child.wait() == 0:
         return error
     detail = f"palisade has ended with status {child.returncode}, after printing {text!r}"
