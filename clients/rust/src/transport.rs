@@ -336,7 +336,7 @@ impl Transport {
 
     fn fetch_with(&self, path: &str, header: (&str, &str), timeout: Duration) -> Result<Vec<u8>> {
         self.following_choice(|position| {
-            self.exchange(position, |url| {
+            self.idempotent_exchange(position, |url| {
                 let request = self.watch.agent(position).get(format!("{url}{path}"));
                 let request = request.header(header.0, header.1);
                 Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
@@ -386,7 +386,7 @@ impl Transport {
 
     fn put_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
         let position = self.position();
-        self.exchange(position, |url| {
+        self.idempotent_exchange(position, |url| {
             let request = self
                 .writing_agent(position)
                 .put(format!("{url}{path}"))
@@ -429,6 +429,19 @@ impl Transport {
             .header(auth::NODE_HEADER, node)
             .header("signature-input", headers.input)
             .header("signature", headers.signature))
+    }
+
+    /// As [`Self::exchange`], but sends the request once more if its connection ends without an answer
+    /// (RFC 9110, 9.2.2). A node or proxy may close an idle connection just as it is used again.
+    fn idempotent_exchange(
+        &self,
+        position: usize,
+        send: impl Fn(&str) -> Result<Result<Response, ureq::Error>>,
+    ) -> Result<Vec<u8>> {
+        self.exchange(position, |url| match send(url)? {
+            Err(error) if is_closed_by_peer(&error) && !self.nodes.is_left(position) => send(url),
+            answer => Ok(answer),
+        })
     }
 
     /// Calls `send` with the URL of the node at `position`, and returns the body of the response. Converts
@@ -492,6 +505,11 @@ impl Transport {
             _ => problem,
         }
     }
+}
+
+fn is_closed_by_peer(error: &ureq::Error) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error, ureq::Error::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
 }
 
 const fn is_untrusted(error: &rustls::Error) -> bool {

@@ -1,5 +1,6 @@
 //! Tests of the SDK's public interface, against fake nodes on loopback that run the real ledger.
 
+mod closed_connections;
 mod endless_responses;
 mod frozen_node;
 mod fuel;
