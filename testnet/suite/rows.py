@@ -1,10 +1,12 @@
 """Measures what the rows of a table cost, beside release 0.3.
 
-    python3 testnet/suite/rows.py PALISADE [OLD_PALISADE] [--rows N] [--only NAME...]
+    python3 testnet/suite/rows.py PALISADE [OLD_PALISADE] [--rows N] [--rounds N] [--only NAME...]
 
 Build both binaries with the same profile. Each gets its own Python package, the old one from git,
 and a new testnet of four that shares its cores with the client. Every row has a reference, and is
-recorded in a new SQLite database. Prints a Markdown table, and fails if a target is missed.
+recorded in a new SQLite database. A host's speed drifts within a minute, so the releases take
+turns at each target, and the round with the median gain counts. Prints a Markdown table, and fails
+if a target is missed.
 """
 
 import argparse
@@ -49,6 +51,16 @@ class Target:
     title: str
     figure: str
     gain_min: float
+
+    def gain(self, new: Figures, old: Figures) -> float:
+        ratio = new[self.figure] / old[self.figure]
+        return ratio if self.figure == "rate" else 1 / ratio
+
+
+@dataclass(frozen=True)
+class Round:
+    new: Figures
+    old: Figures | None
 
 
 TARGETS = {
@@ -207,22 +219,19 @@ class Bench:
             return figures | {"gateway_us": 1e6 * (gateway.cpu_seconds() - before) / len(rows)}
 
 
-def measure(program: str, folder: str, rows: str, file_rows: str, *names: str) -> None:
-    """Prints the figures of one release as JSON."""
+def measure(program: str, folder: str, rows: str, file_rows: str, name: str) -> None:
+    """Prints the figures of one release for one target as JSON."""
     # An import lists the rules of each column.
     logging.disable(logging.WARNING)
-    figures = {}
     with local_net.running(pathlib.Path(program)) as net:
         home = str(net.folder / "home")
         os.environ |= {"PALISADE": program, "XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
+        os.environ["PALISADE_DATABASE"] = str(net.folder / f"{name}.db")
         bench = Bench(net, pathlib.Path(folder), int(rows), int(file_rows))
-        for name in names:
-            os.environ["PALISADE_DATABASE"] = str(net.folder / f"{name}.db")
-            figures[name] = getattr(bench, f"measure_{name}")()
-    print(json.dumps(figures))
+        print(json.dumps(getattr(bench, f"measure_{name}")()))
 
 
-def figures_of(package: pathlib.Path, *arguments: object) -> dict[str, Figures]:
+def figures_of(package: pathlib.Path, *arguments: object) -> Figures:
     """Runs `measure` in a process that has this package."""
     path = os.pathsep.join(map(str, [package, pathlib.Path(__file__).resolve().parent]))
     code = "import sys, rows; rows.measure(*sys.argv[1:])"
@@ -245,23 +254,31 @@ def cell(figures: Figures, target: Target) -> str:
     return f"{figures[target.figure]:,.0f} ({cpu})"
 
 
-def report(new: dict[str, Figures], old: dict[str, Figures]) -> list[str]:
+def print_row(target: Target, rounds: list[Round]) -> bool:
+    """Returns whether the target is missed. Of two middle rounds, the worse counts."""
+
+    def merit(it: Round) -> float:
+        return target.gain(it.new, it.old or {target.figure: 1.0})
+
+    ranked = sorted(rounds, key=merit)
+    median = ranked[(len(ranked) - 1) // 2]
+    beside = ["", "", ""]
+    if median.old:
+        gain = f"{merit(median):.2f} ({merit(ranked[0]):.2f} to {merit(ranked[-1]):.2f})"
+        beside = [cell(median.old, target), gain, f"{target.gain_min:g}"]
+    print("", target.title, cell(median.new, target), *beside, "", sep="|")
+    return median.old is not None and merit(median) < target.gain_min
+
+
+def report(rounds: dict[str, list[Round]]) -> list[str]:
     """Prints the table, and returns the targets that were missed."""
-    missed = []
-    print("| |this release|0.3|gain|target|\n|---|--:|--:|--:|--:|")
-    for name, figures in new.items():
-        target = TARGETS[name]
-        beside = ["", "", ""]
-        if old:
-            ratio = figures[target.figure] / old[name][target.figure]
-            gain = ratio if target.figure == "rate" else 1 / ratio
-            beside = [cell(old[name], target), f"{gain:.2f}", f"{target.gain_min:g}"]
-            missed += [target.title] if gain < target.gain_min else []
-        print("", target.title, cell(figures, target), *beside, "", sep="|")
+    print("| |this release|0.3|gain (range)|target|\n|---|--:|--:|--:|--:|")
+    missed = [TARGETS[name].title for name in rounds if print_row(TARGETS[name], rounds[name])]
     print("\nIn brackets is the CPU for a row: that of client and gateway, and that of all nodes.")
-    if "csv" in new:
-        print(f"`palisade run` has needed {new['csv']['peak_mib']:.0f} MiB.")
-        missed += [f"{COMMAND_MIB_MAX} MiB"] if new["csv"]["peak_mib"] >= COMMAND_MIB_MAX else []
+    if "csv" in rounds:
+        peak = max(it.new["peak_mib"] for it in rounds["csv"])
+        print(f"`palisade run` has needed {peak:.0f} MiB.")
+        missed += [f"{COMMAND_MIB_MAX} MiB"] if peak >= COMMAND_MIB_MAX else []
     return missed
 
 
@@ -272,17 +289,21 @@ def main() -> None:
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("old_palisade", type=pathlib.Path, nargs="?")
     parser.add_argument("--rows", type=int, default=96_000)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", nargs="+", choices=TARGETS, default=list(TARGETS))
     given = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
+        old = given.old_palisade and old_package(folder)
 
-        def of(package: pathlib.Path, program: pathlib.Path, file_rows: int) -> dict[str, Figures]:
-            arguments = [program.resolve(), folder, given.rows, file_rows, *given.only]
-            return figures_of(package, *arguments)
+        def take_turns(name: str) -> Round:
+            def of(package: pathlib.Path, program: pathlib.Path, file_rows: int) -> Figures:
+                return figures_of(package, program.resolve(), folder, given.rows, file_rows, name)
 
-        new = of(local_net.ROOT / PACKAGE, given.palisade, given.rows)
-        old = given.old_palisade and of(old_package(folder), given.old_palisade, OLD_FILE_ROWS)
-    if missed := report(new, old or {}):
+            new = of(local_net.ROOT / PACKAGE, given.palisade, given.rows)
+            return Round(new, of(old, given.old_palisade, OLD_FILE_ROWS) if old else None)
+
+        rounds = {name: [take_turns(name) for _ in range(given.rounds)] for name in given.only}
+    if missed := report(rounds):
         raise SystemExit(f"missed its target: {'; '.join(missed)}")
 
 
