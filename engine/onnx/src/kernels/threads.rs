@@ -1,6 +1,6 @@
 //! Divides the output of a product among threads. Each thread writes its own elements, so the
-//! number of threads does not change a result. Outputs are split between strips (groups of rows) or
-//! panels (groups of columns), see `packed`.
+//! number of threads does not change a result. Outputs are split between strips (groups of rows, see
+//! `tile`) or panels (groups of columns, see `packed`).
 
 use std::sync::Mutex;
 use std::thread::Builder;
