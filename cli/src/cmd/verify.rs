@@ -306,9 +306,8 @@ impl VerifyFindings {
             _ => None,
         };
         let causes = self.source_errors.iter().chain(unfinished);
-        let detail =
-            causes.fold(detail, |text, cause| text + "; " + &palisade_api::printable(cause));
-        Some(Problem::new(code, detail).hint(hint))
+        let causes = causes.map(|cause| palisade_api::printable(cause));
+        Some(Problem::new(code, detail).with_causes(causes).hint(hint))
     }
 }
 

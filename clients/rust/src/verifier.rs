@@ -224,11 +224,11 @@ pub fn inconclusive(proven: &Proven) -> Option<Problem> {
 }
 
 pub(crate) fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {
-    let detail = causes.iter().fold(failure.to_string(), |text, cause| text + "; " + &cause.detail);
-    match failure.verdict() {
-        Verdict::False => Problem::new(ErrorCode::ProofFalse, detail),
-        _ => Problem::new(ErrorCode::ProofUndecided, detail),
-    }
+    let code = match failure.verdict() {
+        Verdict::False => ErrorCode::ProofFalse,
+        _ => ErrorCode::ProofUndecided,
+    };
+    Problem::new(code, failure).with_causes(causes.iter().map(|cause| &cause.detail))
 }
 
 #[cfg(test)]

@@ -84,6 +84,14 @@ impl Problem {
         self
     }
 
+    /// Appends to the detail what has led to the problem.
+    pub fn with_causes(mut self, causes: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        for cause in causes {
+            self.detail.extend(["; ", cause.as_ref()]);
+        }
+        self
+    }
+
     /// Replaces the exit code.
     pub fn exit(mut self, exit: Exit) -> Self {
         self.exit_code = exit.code();
