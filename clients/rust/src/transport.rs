@@ -288,9 +288,8 @@ impl Transport {
         self.following_choice(|position| {
             let _watching = self.watch.begin(position);
             let url = format!("{}{path}", self.nodes.url(position));
-            let request = self.watch.agent(position).get(url).config();
-            let response = request.timeout_global(Some(self.timeouts().health)).build().call();
-            let response = response.map_err(|error| self.transport_problem(position, &error))?;
+            let deadline = Deadline::after(self.timeouts().health);
+            let response = self.get_unsigned(position, &url, deadline)?;
             self.watch.note_answer(position);
             Ok((response.status().as_u16(), read_body(response, self.response_bytes_max)?))
         })
@@ -307,9 +306,8 @@ impl Transport {
         let position = self.position();
         let failure = |error: ureq::Error| self.transport_problem(position, &error);
         while !deadline.passed() {
-            let request = self.watch.agent(position).get(format!("{}/{name}", self.url())).config();
-            let response = request.timeout_global(Some(deadline.remaining())).build().call();
-            let response = response.map_err(failure)?;
+            let response =
+                self.get_unsigned(position, &format!("{}/{name}", self.url()), deadline)?;
             let status = response.status().as_u16();
             let mut bytes = Vec::new();
             // One byte more than the limit tells a file that is too long from one that just fits.
@@ -336,10 +334,12 @@ impl Transport {
 
     fn fetch_with(&self, path: &str, header: (&str, &str), timeout: Duration) -> Result<Vec<u8>> {
         self.following_choice(|position| {
-            self.idempotent_exchange(position, |url| {
-                let request = self.watch.agent(position).get(format!("{url}{path}"));
-                let request = request.header(header.0, header.1);
-                Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
+            self.exchange(position, |url| {
+                self.send_idempotent(position, || {
+                    let request = self.watch.agent(position).get(format!("{url}{path}"));
+                    let request = request.header(header.0, header.1);
+                    Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
+                })
             })
         })
     }
@@ -386,12 +386,12 @@ impl Transport {
 
     fn put_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
         let position = self.position();
-        self.idempotent_exchange(position, |url| {
-            let request = self
-                .writing_agent(position)
-                .put(format!("{url}{path}"))
-                .header("content-type", BINARY);
-            Ok(self.prepare(request, "PUT", url, path, body, self.timeouts().file)?.send(body))
+        self.exchange(position, |url| {
+            self.send_idempotent(position, || {
+                let request = self.writing_agent(position).put(format!("{url}{path}"));
+                let request = request.header("content-type", BINARY);
+                Ok(self.prepare(request, "PUT", url, path, body, self.timeouts().file)?.send(body))
+            })
         })
     }
 
@@ -431,17 +431,26 @@ impl Transport {
             .header("signature", headers.signature))
     }
 
-    /// As [`Self::exchange`], but sends the request once more if its connection ends without an answer
-    /// (RFC 9110, 9.2.2). A node or proxy may close an idle connection just as it is used again.
-    fn idempotent_exchange(
+    /// Sends an idempotent request, and once more if its connection ends without an answer (RFC 9110, 9.2.2).
+    /// A node or proxy may close an idle connection just as it is used again.
+    fn send_idempotent(
         &self,
         position: usize,
-        send: impl Fn(&str) -> Result<Result<Response, ureq::Error>>,
-    ) -> Result<Vec<u8>> {
-        self.exchange(position, |url| match send(url)? {
-            Err(error) if is_closed_by_peer(&error) && !self.nodes.is_left(position) => send(url),
+        send: impl Fn() -> Result<Result<Response, ureq::Error>>,
+    ) -> Result<Result<Response, ureq::Error>> {
+        match send()? {
+            Err(error) if is_closed_by_peer(&error) && !self.nodes.is_left(position) => send(),
             answer => Ok(answer),
-        })
+        }
+    }
+
+    /// Sends a `GET` request without a signature.
+    fn get_unsigned(&self, position: usize, url: &str, deadline: Deadline) -> Result<Response> {
+        let response = self.send_idempotent(position, || {
+            let request = self.watch.agent(position).get(url).config();
+            Ok(request.timeout_global(Some(deadline.remaining())).build().call())
+        })?;
+        response.map_err(|error| self.transport_problem(position, &error))
     }
 
     /// Calls `send` with the URL of the node at `position`, and returns the body of the response. Converts

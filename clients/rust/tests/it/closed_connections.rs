@@ -36,6 +36,13 @@ fn a_read_is_repeated_once() {
 }
 
 #[test]
+fn a_health_check_is_repeated() {
+    let (transport, requests) = node(1);
+    assert_eq!(transport.get_any_status("/readyz").unwrap(), (200, b"7".to_vec()));
+    assert_eq!(requests.try_iter().count(), 2);
+}
+
+#[test]
 fn a_post_is_not_repeated() {
     let (transport, requests) = node(1);
     let problem = transport.post::<Value>("/v1/faucet", &json!({})).unwrap_err();
