@@ -46,7 +46,6 @@ pub mod net_namespace;
 pub mod palisade;
 pub mod plan;
 mod pool;
-mod quantity;
 mod relocation;
 mod sandbox;
 pub mod setup;

@@ -12,6 +12,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use palisade_api::Problem;
+use palisade_api::amount::parse_amount;
 use palisade_api::duration::parse_duration_ms;
 use palisade_ledger::PROTOCOL_VERSION;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
@@ -21,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::plan::{GATEWAY, Isolation};
-use crate::quantity::amount;
 
 pub use self::params::{Access, Preset};
 
@@ -339,6 +339,11 @@ impl Manifest {
     }
 }
 
+/// An amount with its unit. A bare number could as well be meant as upal, or as the time of a parameter.
+fn amount(text: &str) -> Option<Amount> {
+    parse_amount(text).ok().filter(|_| text.contains(char::is_alphabetic)).map(Amount)
+}
+
 /// Converts a parameter value: an integer, an amount (to upal) or a duration (to milliseconds).
 fn param_value(value: &toml::Value) -> Option<u64> {
     match value {
@@ -367,6 +372,19 @@ mod tests {
         [node.mallory]
         byzantine = [{ profile = "wrong-result", from_height = 10 }]
     "#;
+
+    #[test]
+    fn a_text_in_a_parameter_needs_its_unit() {
+        for (text, expected) in [
+            ("5 PAL", Some(5_000_000)),
+            ("1.5PAL", Some(1_500_000)),
+            ("12 upal", Some(12)),
+            ("2m", Some(120_000)),
+            ("500", None),
+        ] {
+            assert_eq!(param_value(&text.into()), expected, "{text}");
+        }
+    }
 
     #[test]
     fn the_example_parses_and_round_trips() {

@@ -49,7 +49,7 @@ fn manifest_of(names: &[String], chain_name: &str, workers: Option<u8>) -> Resul
 }
 
 /// Parses a duration such as `500ms` or `2m`. The error names the command line option `flag`.
-fn parse_duration(flag: &str, text: &str) -> Result<Duration> {
+pub(crate) fn parse_duration(flag: &str, text: &str) -> Result<Duration> {
     let milliseconds = parse_duration_ms(text).ok_or_else(|| {
         error::config(format!("{flag}: `{text}` is not a duration"), "write 500ms, 10s or 2m")
     })?;

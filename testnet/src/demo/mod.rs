@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use palisade_api::duration::parse_duration_ms;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::{Deadline, Stopwatch};
 use serde::Serialize;
@@ -28,6 +27,7 @@ use serde_json::Value;
 
 use crate::address_slot::AddressSlot;
 use crate::cli::{Context, Output};
+use crate::cmd::parse_duration;
 use crate::error;
 use crate::files::NetDir;
 use crate::manifest::Manifest;
@@ -135,11 +135,7 @@ impl DemoCommand {
     /// the time is over or the testnet could not be stopped.
     pub fn run(self, context: &Context) -> Result<()> {
         let clock = Stopwatch::start();
-        let timeout = parse_duration_ms(&self.timeout).ok_or_else(|| {
-            let detail = format!("--timeout: `{}` is not a duration", self.timeout);
-            error::config(detail, "use a duration such as 120s or 2m")
-        })?;
-        let deadline = Deadline::after(Duration::from_millis(timeout));
+        let deadline = Deadline::after(parse_duration("--timeout", &self.timeout)?);
         let mut report = self.initial_report();
         match self.start(deadline, context) {
             Ok(demo) => {

@@ -6,8 +6,7 @@
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Amount;
 
-use super::{Manifest, ManifestError, invalid_value};
-use crate::quantity::amount;
+use super::{Manifest, ManifestError, amount, invalid_value};
 
 impl Manifest {
     /// The balance of a development account at genesis, if the manifest contains it.
