@@ -117,7 +117,7 @@ pub(crate) fn body_bytes_max() -> usize {
 }
 
 fn model_name(http: &HttpRequest) -> &str {
-    let name = http.path("model");
+    let name = http.parameter.as_str();
     name.strip_suffix(&format!("/versions/{VERSION}")).unwrap_or(name)
 }
 

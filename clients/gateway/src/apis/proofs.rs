@@ -458,7 +458,7 @@ impl ProofEntry {
 }
 
 async fn record_in_path(gateway: &Gateway, http: &HttpRequest) -> Result<DecisionRecord> {
-    let id = http.path("id").parse().map_err(|_| not_found())?;
+    let id = http.parameter.parse().map_err(|_| not_found())?;
     let database = gateway.database.clone();
     on_database(move || database.record(id)).await??.ok_or_else(not_found)
 }

@@ -81,7 +81,7 @@ pub(crate) async fn predict_rows(
     http: &HttpRequest,
     body: PredictRows,
 ) -> Result<HttpResponse> {
-    let served = gateway.catalog.get(http.path("model")).await?;
+    let served = gateway.catalog.get(&http.parameter).await?;
     let table = table_of(&served)?;
     check_count("instances", body.instances.len())?;
     let references = References::new(body.metadata, body.references);

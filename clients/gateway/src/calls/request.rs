@@ -45,8 +45,8 @@ pub(crate) struct HttpRequest {
     pub(crate) takes_chunks: bool,
     caller: Caller,
     headers: HeaderMap,
-    /// The parameters in the route's pattern, with their values.
-    path: Vec<(&'static str, String)>,
+    /// The model or id in the path; empty if the route has none.
+    pub(crate) parameter: String,
     query: String,
     attempt: Option<Attempt>,
     memory: Arc<Reservation>,
@@ -56,7 +56,7 @@ impl HttpRequest {
     pub(crate) fn new(
         http: &palisade_http::RequestHead,
         caller: Caller,
-        path: Vec<(&'static str, String)>,
+        parameter: String,
         attempt: Option<Attempt>,
         memory: Arc<Reservation>,
     ) -> Self {
@@ -68,7 +68,7 @@ impl HttpRequest {
             takes_chunks: http.takes_chunks,
             caller,
             headers: http.headers.clone(),
-            path,
+            parameter,
             query: http.uri.query().unwrap_or_default().to_owned(),
             attempt,
             memory,
@@ -86,11 +86,6 @@ impl HttpRequest {
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
-    }
-
-    /// A parameter of the path; empty if the route has none of this name.
-    pub(crate) fn path(&self, name: &str) -> &str {
-        self.path.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value)
     }
 
     pub(crate) fn query<T: DeserializeOwned>(&self) -> Result<T> {

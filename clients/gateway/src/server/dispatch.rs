@@ -292,8 +292,8 @@ impl RequestDispatcher {
         } else {
             None
         };
-        let path = target.parameters.clone();
-        let request = HttpRequest::new(http, caller, path, attempt, memory.clone());
+        let request =
+            HttpRequest::new(http, caller, target.parameter.clone(), attempt, memory.clone());
         let is_small = body.len() <= SMALL_BODY_BYTES_MAX;
         // The task continues if the client hangs up, so that a retry finds the result.
         let task = async move {

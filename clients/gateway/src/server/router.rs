@@ -18,8 +18,8 @@ pub(super) struct RouteMatch<'a> {
     pub(super) path: String,
     /// The routes of the first pattern that matches, one for each method.
     pub(super) routes: Vec<&'a Route>,
-    /// The parameter in that pattern, with its decoded value.
-    pub(super) parameters: Vec<(&'static str, String)>,
+    /// The decoded value of that pattern's parameter; empty if it has none.
+    pub(super) parameter: String,
 }
 
 impl Router {
@@ -43,25 +43,23 @@ impl Router {
         let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
         let path = format!("/{}", segments.join("/"));
         let found = self.0.at(&path).ok().and_then(|found| {
-            let (pattern, parameters) = found.value.iter().find_map(|route| {
-                let parameters = found.params.iter().map(|(_, text)| parameter(route, text));
-                Some((route.pattern, parameters.collect::<Option<Vec<_>>>()?))
-            })?;
-            Some((found.value.iter().filter(|it| it.pattern == pattern).collect(), parameters))
+            let text = found.params.iter().next().map_or("", |(_, text)| text);
+            let mut patterns = found.value.iter().map(|route| route.pattern);
+            let (pattern, parameter) = patterns.find_map(|it| Some((it, parameter(it, text)?)))?;
+            Some((found.value.iter().filter(|it| it.pattern == pattern).collect(), parameter))
         });
-        let (routes, parameters) = found.unwrap_or_default();
-        RouteMatch { path, routes, parameters }
+        let (routes, parameter) = found.unwrap_or_default();
+        RouteMatch { path, routes, parameter }
     }
 }
 
-/// The name and value of a route's parameter; `None` unless `text` ends as the route does.
-fn parameter(route: &Route, text: &str) -> Option<(&'static str, String)> {
-    let name = route.parameter_name()?;
-    let end = route.pattern.split_once(MODEL_NAME).map_or("", |(_, end)| end);
+/// The value of a pattern's parameter; `None` unless `text` ends as the pattern does.
+fn parameter(pattern: &str, text: &str) -> Option<String> {
+    let end = pattern.split_once(MODEL_NAME).map_or("", |(_, end)| end);
     // An encoded slash begins no segment, but a client may encode the colon of `:predict`.
     let (suffix, segments) = end.split_at(end.find('/').unwrap_or(end.len()));
     let value = percent_decode_str(text.strip_suffix(segments)?).decode_utf8_lossy();
-    Some((name, value.strip_suffix(suffix)?.to_owned()))
+    value.strip_suffix(suffix).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -83,7 +81,7 @@ mod tests {
             ("/v1/proofs/a/checkpoint", "/v1/proofs/{id}/checkpoint", "a"),
         ] {
             let target = router.find(path);
-            assert_eq!((target.routes[0].pattern, &*target.parameters[0].1), (pattern, value));
+            assert_eq!((target.routes[0].pattern, &*target.parameter), (pattern, value));
         }
         for path in ["/", "*", "/v1/proofs/a/b", "/v2/health/live/a", "/v2%2Fhealth/live"] {
             assert!(router.find(path).routes.is_empty(), "{path}");
@@ -97,7 +95,7 @@ mod tests {
             let target = router.find(&route.pattern.replace(MODEL_NAME, "a").replace("{id}", "a"));
             let found = target.routes.iter().find(|it| it.method == route.method);
             assert_eq!(found.map(|it| it.pattern), Some(route.pattern));
-            assert_eq!(target.parameters.len(), route.pattern.matches('{').count());
+            assert_eq!(target.parameter, "a".repeat(route.pattern.matches('{').count()));
         }
     }
 

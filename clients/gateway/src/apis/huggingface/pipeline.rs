@@ -146,7 +146,7 @@ pub(crate) async fn pipeline(
     http: &HttpRequest,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
-    let served = gateway.catalog.get(http.path("model")).await?;
+    let served = gateway.catalog.get(&http.parameter).await?;
     if served.task() == Task::TokenClassification {
         find_entities(gateway, http, &served, body).await
     } else {

@@ -196,7 +196,7 @@ async fn model(
     in_body: Option<String>,
     task: Task,
 ) -> Result<Arc<ServedModel>> {
-    match (http.path("model"), in_body) {
+    match (http.parameter.as_str(), in_body) {
         ("", name) => gateway.catalog.get_or_only(name.as_deref(), task).await,
         (name, Some(other)) if name != other => {
             Err(HttpRefusal::invalid("model", "differs from the model in the path; omit it"))

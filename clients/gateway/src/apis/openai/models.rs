@@ -61,7 +61,7 @@ pub(crate) async fn models(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<Ht
 #[utoipa::path(get, path = "/v1/models/{model}", tag = "OpenAI",
     responses((status = 200, description = "The model", body = ModelObject)))]
 pub(crate) async fn model(gateway: &Arc<Gateway>, http: &HttpRequest) -> Result<HttpResponse> {
-    let model = gateway.catalog.find(http.path("model")).await?;
+    let model = gateway.catalog.find(&http.parameter).await?;
     Ok(HttpResponse::json(&describe(gateway, model).await))
 }
 
