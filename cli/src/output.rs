@@ -4,11 +4,14 @@ use std::fmt::Display;
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_terminal::{ColorChoice, Text, note, notice};
 use serde::{Serialize, Serializer};
+
+static IS_STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
 
 /// Output format of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
@@ -122,10 +125,16 @@ impl Output {
         }
     }
 
+    /// Whether a write has found that the reader of stdout is gone, as `head` is after its lines.
+    pub(crate) fn is_closed(&self) -> bool {
+        IS_STDOUT_CLOSED.load(Ordering::Relaxed)
+    }
+
     /// Ends the process with an error if stdout cannot be written, unless the reader closed the
     /// pipe.
     pub(crate) fn exit_on_write_error(&self, error: &io::Error) {
         if error.kind() == io::ErrorKind::BrokenPipe {
+            IS_STDOUT_CLOSED.store(true, Ordering::Relaxed);
             return;
         }
         let text = format!("cannot write to stdout: {error}");

@@ -137,6 +137,22 @@ fn the_limit_on_the_price_holds_for_all_jobs_of_a_file() {
 }
 
 #[test]
+fn no_further_job_is_paid_for_once_the_reader_is_gone() {
+    let user = lender(3_000);
+    let run_unread = || {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        user.command(&format!("{RUN} --csv")).stdout(writer).output().unwrap()
+    };
+    assert_contains(&problem(&run_unread()).detail, "1024 of 3000 rows have their answers");
+    assert_eq!(jobs(&user).len(), 1);
+    assert_decided_once(&user, &user.run(&format!("{RUN} --csv")).stdout, 3_000);
+
+    write_cases(&user, 2);
+    assert!(run_unread().status.success(), "no row is left without an answer");
+}
+
+#[test]
 fn racing_commands_pay_for_each_case_once() {
     let user = lender(3_000);
     user.run("model push ../loans.onnx");

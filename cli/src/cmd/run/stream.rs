@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::amount::format_pal;
-use palisade_api::{Exit, Problem, printable};
+use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_clock::Stopwatch;
 use palisade_protocol::params::{ModelPrice, Params};
 use palisade_protocol::statement::Statement;
@@ -74,6 +74,9 @@ pub(super) fn decide(payer: &Payer<'_>, input: &CheckedInput<'_>) -> Result<Exit
     let started = Stopwatch::start();
     let decide = |batch: Result<_>| {
         let end = match batch {
+            Ok(_) if output.is_closed() => {
+                BatchEnd { obstacle: Some(unread()), ..BatchEnd::default() }
+            }
             Ok(batch) => payer.decide(&batch, &sharing, &layout),
             Err(error) => BatchEnd { obstacle: Some(from_error(&error)), ..BatchEnd::default() },
         };
@@ -107,6 +110,15 @@ pub(super) fn decide(payer: &Payer<'_>, input: &CheckedInput<'_>) -> Result<Exit
         return Err(problem.into());
     }
     totals.request_error.map_or_else(|| input.exit(), |problem| Err(problem.into()))
+}
+
+/// Whoever looks at the first answers with `head` does not want to pay for the whole file.
+fn unread() -> Problem {
+    Problem::new(
+        ErrorCode::StorageFailed,
+        "nothing reads stdout any more, so no further job was paid for",
+    )
+    .hint("To decide all rows, send the answers to a file: palisade run … > FILE")
 }
 
 fn advice_to_resume(payer: &Payer<'_>, input: &CheckedInput<'_>) -> &'static str {
