@@ -22,6 +22,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any
 
 import gateways
@@ -254,26 +255,24 @@ def cell(figures: Figures, target: Target) -> str:
     return f"{figures[target.figure]:,.0f} ({cpu})"
 
 
-def print_row(target: Target, rounds: list[Round]) -> bool:
-    """Returns whether the target is missed. Of two middle rounds, the worse counts."""
-
-    def merit(it: Round) -> float:
-        return target.gain(it.new, it.old or {target.figure: 1.0})
-
-    ranked = sorted(rounds, key=merit)
-    median = ranked[(len(ranked) - 1) // 2]
-    beside = ["", "", ""]
-    if median.old:
-        gain = f"{merit(median):.2f} ({merit(ranked[0]):.2f} to {merit(ranked[-1]):.2f})"
-        beside = [cell(median.old, target), gain, f"{target.gain_min:g}"]
-    print("", target.title, cell(median.new, target), *beside, "", sep="|")
-    return median.old is not None and merit(median) < target.gain_min
-
-
 def report(rounds: dict[str, list[Round]]) -> list[str]:
     """Prints the table, and returns the targets that were missed."""
+    missed = []
     print("| |this release|0.3|gain (range)|target|\n|---|--:|--:|--:|--:|")
-    missed = [TARGETS[name].title for name in rounds if print_row(TARGETS[name], rounds[name])]
+    for name, measured in rounds.items():
+        target = TARGETS[name]
+        compared = [(target.gain(it.new, it.old), it.new, it.old) for it in measured if it.old]
+        if not compared:
+            for it in measured:
+                print("", target.title, cell(it.new, target), "", "", "", "", sep="|")
+            continue
+        compared.sort(key=itemgetter(0))
+        # Of two middle rounds, the worse counts.
+        gain, new, old = compared[(len(compared) - 1) // 2]
+        gains = f"{gain:.2f} ({compared[0][0]:.2f} to {compared[-1][0]:.2f})"
+        cells = [cell(new, target), cell(old, target), gains, f"{target.gain_min:g}"]
+        print("", target.title, *cells, "", sep="|")
+        missed += [target.title] if gain < target.gain_min else []
     print("\nIn brackets is the CPU for a row: that of client and gateway, and that of all nodes.")
     if "csv" in rounds:
         peak = max(it.new["peak_mib"] for it in rounds["csv"])
