@@ -18,7 +18,7 @@ class Notices:
     def show(self, entry: object, position: int | None = None) -> None:
         """`position` is that among several inputs. No text has a reference, as logs outlive it."""
         if isinstance(entry, Result):
-            for code, message in entry.warnings.items():
+            for code, message in entry._listed_warnings():
                 first = "" if position is None else f"inputs[{position}] and perhaps others: "
                 self._once(code, f"{first}{message} ({code}) See result.warnings.")
         elif isinstance(entry, PalisadeError):

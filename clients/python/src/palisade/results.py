@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import warnings
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from pathlib import Path
@@ -257,6 +257,10 @@ class Result(Answer):
     # A type checker that saw `__getattr__` would accept any misspelt attribute.
     if not TYPE_CHECKING:
         __getattr__ = _make_field
+
+    def _listed_warnings(self) -> Iterable[tuple[str, str]]:
+        """As the items of `warnings`, without making that field for each row of a large batch."""
+        return () if self._encoded else self.warnings.items()
 
     def _decoded(self) -> dict[str, Any]:
         return _decode(self._encoded.decode())[0] if self._encoded else self.response
