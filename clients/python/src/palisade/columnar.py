@@ -6,10 +6,8 @@ A dictionary and its JSON for each row would take longer than everything else th
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from itertools import groupby
-from operator import itemgetter
 from typing import Any
 
 import numpy as np
@@ -56,20 +54,19 @@ class Columns:
 
 
 def encode_frame(
-    rows: Iterable[tuple[Columns, int]], references: Sequence[str | None]
+    parts: Sequence[tuple[Columns, range]], references: Sequence[str | None]
 ) -> tuple[str, bytes] | None:
     """Returns the JSON of a `frame` for the gateway, and the numbers that follow it.
 
     It is `None` unless all rows have the same names and kinds of columns.
     """
-    runs = [(it, [at for _, at in run]) for it, run in groupby(rows, itemgetter(0))]
-    if len({(columns.names, *columns.others) for columns, _ in runs}) > 1:
+    if len({(columns.names, *columns.others) for columns, _ in parts}) > 1:
         return None
-    first, _ = runs[0]
+    first, _ = parts[0]
     described: dict[str, dict[str, Any]] = {name: {"name": name} for name in first.names}
     for name in first.others:
-        described[name]["values"] = [it.others[name][at] for it, chosen in runs for at in chosen]
-    numbers = np.hstack([columns.numbers[:, chosen] for columns, chosen in runs])
+        described[name]["values"] = [it.others[name][at] for it, rows in parts for at in rows]
+    numbers = np.hstack([columns.numbers[:, rows.start : rows.stop] for columns, rows in parts])
     frame = {"references": references, "columns": list(described.values())}
     return encode_json(frame), numbers.tobytes()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -9,7 +10,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from palisade.amount import Amount
-from palisade.checks import LIST_BYTES_MAX, Checked, request_list
+from palisade.checked import LIST_BYTES_MAX, Checked, Packer, positions_of, request_list
 from palisade.errors import JobError, PalisadeError
 from palisade.jobs import Job, JobPart, Order, Terms
 from palisade.models import Model, arrays_for
@@ -38,43 +39,39 @@ def groups_of(
     model: Model, inputs: Iterable[Checked], per_job: int | None, terms: Terms
 ) -> Iterator[Group]:
     """Texts and rows share jobs by default, and arrays only with `per_job`."""
-    per_list = requests_per_job(model, per_job)
-    shared: list[Checked] = []
-    size_bytes = 0
+
+    def limits(first: Checked) -> tuple[int, float]:
+        if first.arrays is None:
+            return requests_per_job(model, per_job, first.positions[0]), LIST_BYTES_MAX
+        return per_job or 1, math.inf
+
+    packer = Packer(limits)
     for each in inputs:
         is_worded = each.arrays is None
-        if shared and (shared[0].arrays is None) != is_worded:
+        if packer.waiting and (packer.waiting[0].arrays is None) != is_worded:
             if (per_job or 1) > 1:
                 raise PalisadeError("usage", "per_job cannot join arrays with texts", _APART)
-            yield _group(model, shared, per_list, terms)
-            shared = []
-            size_bytes = 0
-        if not is_worded and each.reference is not None and (per_job or 1) > 1:
+            yield _group(model, packer.take(), per_job, terms)
+        if not is_worded and each.has_references and (per_job or 1) > 1:
             detail = "arrays that per_job joins have one proof, and so one reference"
             raise PalisadeError("usage", detail, _APART)
-        if not shared:
-            per_list = requests_per_job(model, per_job, each.position)
-        shared.append(each)
-        size_bytes += each.size_bytes if is_worded else 0
-        if len(shared) == (per_list if is_worded else per_job or 1) or size_bytes > LIST_BYTES_MAX:
-            yield _group(model, shared, per_list, terms)
-            shared = []
-            size_bytes = 0
-    if shared:
-        yield _group(model, shared, per_list, terms)
+        for full in packer.add(each):
+            yield _group(model, full, per_job, terms)
+    if packer.waiting:
+        yield _group(model, packer.take(), per_job, terms)
 
 
-def _group(model: Model, inputs: Sequence[Checked], per_list: int, terms: Terms) -> Group:
-    positions = [each.position for each in inputs]
+def _group(model: Model, inputs: Sequence[Checked], per_job: int | None, terms: Terms) -> Group:
+    positions = positions_of(inputs)
     first = inputs[0]
     if first.arrays is None:
         listed = request_list(inputs)
-        if per_list > 1:
-            return Group(terms.order_of_list(model, listed, first.position), positions)
+        if requests_per_job(model, per_job, first.positions[0]) > 1:
+            return Group(terms.order_of_list(model, listed, first.positions[0]), positions)
         (request,) = terms.as_json(model, listed)
-        return Group(terms.order_of_request(model, request, first.reference), positions)
+        return Group(terms.order_of_request(model, request, first.references[0]), positions)
     if len(inputs) == 1:
-        return Group(terms.order(model, first.arrays, first.reference), positions)
+        return Group(terms.order(model, first.arrays, first.references[0]), positions)
     arrays = [each.arrays for each in inputs if each.arrays is not None]
     columns = {name: [each[name] for each in arrays] for name in arrays[0]}
     try:

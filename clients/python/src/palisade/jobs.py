@@ -52,9 +52,8 @@ class Order:
 class RequestList(NamedTuple):
     """It has no object for each request, which the garbage collector would have to visit."""
 
-    requests: Sequence[Worded]
-    rows: Sequence[int]
-    """The position of each request in its `Columns`, if it is one of their rows."""
+    parts: Sequence[tuple[Worded, range]]
+    """One request, or `Columns` with the positions of some of their rows."""
     references: Sequence[str | None]
 
 
@@ -111,16 +110,17 @@ class Terms:
 
     def list_body(self, model: Model, listed: RequestList, fields: Mapping[str, Any]) -> bytes:
         """Returns a list as the gateway takes it, to check or to run it."""
-        frames = [each for each in listed.requests if isinstance(each, Columns)]
-        if len(frames) == len(listed.requests) and (
-            encoded := encode_frame(zip(frames, listed.rows, strict=True), listed.references)
+        frames = [(each, rows) for each, rows in listed.parts if isinstance(each, Columns)]
+        if len(frames) == len(listed.parts) and (
+            encoded := encode_frame(frames, listed.references)
         ):
             frame, numbers = encoded
             return b"\n".join([_body(model, fields, f'"frame":{frame}'), numbers])
         return _body(model, fields, f'"requests":[{",".join(self.as_json(model, listed))}]')
 
     def as_json(self, model: Model, listed: RequestList) -> Iterator[str]:
-        for each, at, reference in zip(*listed, strict=True):
+        requests = ((each, at) for each, rows in listed.parts for at in rows)
+        for (each, at), reference in zip(requests, listed.references, strict=True):
             yield each if isinstance(each, str) else self.request(model, each.row(at), reference)
 
     def _with(self, reference: str | None) -> Mapping[str, Any]:

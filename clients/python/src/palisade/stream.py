@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import chain
 
 from palisade.batch import Batch
-from palisade.checks import Checked
+from palisade.checked import Checked
 from palisade.errors import PalisadeError
 from palisade.groups import Entry, Group
 from palisade.notices import Notices
