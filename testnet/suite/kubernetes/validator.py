@@ -181,6 +181,7 @@ def install():
     run("kubectl create --filename -", NO_EXEC)
     follow("2. Create the Secrets")
     follow("3. Install the chart")
+    assert os.environ["INVITATION"] not in run("kubectl get all,controllerrevisions,configmaps --output json")
     evict_worker()
 
     say("no worker runs on the node's host, unless that is allowed")

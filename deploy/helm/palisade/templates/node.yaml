@@ -33,6 +33,16 @@ spec:
     requests:
       storage: {{ .Values.node.storage.size }}
 {{- end }}
+{{- if $init.chain }}
+---
+# An invitation lets its holder read the chain, and more people may read a pod than a Secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "palisade.metadata" (list . "init") | nindent 2 }}
+data:
+  chain: {{ b64enc $init.chain }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -63,7 +73,7 @@ spec:
           args:
             - {{ ternary "maintenance" "run" .Values.node.maintenance }}
             {{- if $init.chain }}
-            - {{ print "--chain=" $init.chain | quote }}
+            - --chain=$(INIT_CHAIN)
             - {{ print "--moniker=" ($init.moniker | default .Release.Name) | quote }}
             {{- include "palisade.items" $init.extraArgs | nindent 12 }}
             {{- end }}
@@ -72,6 +82,11 @@ spec:
             - { name: PALISADE_HOME, value: /volume/home }
             - { name: XDG_STATE_HOME, value: /volume/state }
             - { name: CREDENTIALS_DIRECTORY, value: /tmp/credentials }
+            {{- if $init.chain }}
+            - name: INIT_CHAIN
+              valueFrom:
+                secretKeyRef: { name: {{ .Release.Name }}-init, key: chain }
+            {{- end }}
             {{- range $section, $settings := mergeOverwrite $config .Values.node.config }}
             {{- range $key, $value := $settings }}
             - name: PALISADE__{{ upper $section }}__{{ upper $key }}
