@@ -1,4 +1,7 @@
 //! Tables for spreadsheets. Their cells are other people's text, so none may run as a formula.
+//!
+//! The `csv` crate cannot choose quotes cell by cell, which tells the text `007` from a number, and null from
+//! an empty text.
 
 use std::borrow::Cow;
 
