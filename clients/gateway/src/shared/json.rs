@@ -1,6 +1,7 @@
 //! Decodes the JSON of a request into a struct, with errors that name the field at fault.
 
 mod decoder;
+mod error;
 mod forms;
 mod keys;
 mod size;
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use self::decoder::JsonDecoder;
+use self::error::DecodeError;
 pub(crate) use self::forms::{OneOrMany, TextOr};
 pub(crate) use self::size::{BYTES_MAX, TEXT_COPIES, decoded_bytes_max};
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
@@ -30,22 +32,20 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
 pub(crate) fn decode_at<'a, T: Deserialize<'a>>(param: &str, value: &'a RawValue) -> Result<T> {
     serde_path_to_error::deserialize(JsonDecoder(value)).map_err(|error| {
         let path = join(param, error.path().to_string().trim_matches('.'));
-        // serde tells its causes apart only in words. Positions count from the value, so they would mislead.
-        let text = error.inner().to_string();
-        let why = text.rsplit_once(" at line ").map_or(&*text, |(why, _)| why);
-        let field_after = |words| Some(why.strip_prefix(words)?.split_once('`')?.0);
-        if let Some(name) = field_after("unknown field `") {
-            let is_named =
-                error.path().iter().next_back().is_some_and(|last| last.to_string() == name);
-            let path = if is_named { path } else { join(&path, name) };
-            HttpRefusal::unsupported(&path, "is not supported")
-        } else if let Some(name) = field_after("missing field `") {
-            HttpRefusal::invalid(&join(&path, name), "is missing")
-        } else {
-            HttpRefusal::invalid(
-                if path.is_empty() { "body" } else { &path },
-                format!("{why:.300}"),
-            )
+        match error.inner() {
+            DecodeError::UnknownField(name) => {
+                let last = error.path().iter().next_back();
+                let is_named = last.is_some_and(|last| last.to_string() == *name);
+                let path = if is_named { path } else { join(&path, name) };
+                HttpRefusal::unsupported(&path, "is not supported")
+            }
+            DecodeError::MissingField(name) => {
+                HttpRefusal::invalid(&join(&path, name), "is missing")
+            }
+            DecodeError::Other(why) => {
+                let param = if path.is_empty() { "body" } else { &path };
+                HttpRefusal::invalid(param, format!("{why:.300}"))
+            }
         }
     })
 }
@@ -79,6 +79,14 @@ mod tests {
         parts: Option<TextOr<Vec<SamplePart>>>,
         stop: OneOrMany<String>,
         schema: serde_json::Value,
+        choice: Option<TextOr<SamplePart>>,
+        kind: Option<SampleKind>,
+    }
+
+    #[derive(Debug, Deserialize)]
+    enum SampleKind {
+        Plain,
+        Part { text: String },
     }
 
     #[derive(Debug, Deserialize)]
@@ -90,17 +98,24 @@ mod tests {
     #[test]
     fn null_is_absent_in_structs_and_kept_in_free_json() {
         let text = br#" {"stream": null, "other": null, "stop": "a", "schema": {"const": null},
-            "parts": [{"text": "b", "other": null}]}"#;
+            "parts": [{"text": "b", "other": null}], "choice": {"text": "c"}, "kind": {"Part": {"text": "d"}}}"#;
         let body: SampleBody = decode(text).unwrap();
         assert_eq!((body.stream, body.stop.0), (false, vec!["a".to_owned()]));
         assert_eq!(body.schema.to_string(), r#"{"const":null}"#);
         assert!(matches!(body.parts, Some(TextOr::Other(parts)) if parts[0].text == "b"));
+        assert!(matches!(body.choice, Some(TextOr::Other(part)) if part.text == "c"));
+        assert!(matches!(body.kind, Some(SampleKind::Part { text }) if text == "d"));
     }
 
     #[test]
     fn errors_name_their_field() {
         for (text, code, param) in [
             (r#"{"other": 1}"#, RefusalCode::UnsupportedParameter, Some("other")),
+            (r#"{"a`b": 1}"#, RefusalCode::UnsupportedParameter, Some("a`b")),
+            (r#"{"choice": {"x": 1}}"#, RefusalCode::UnsupportedParameter, Some("choice.x")),
+            (r#"{"choice": {}}"#, RefusalCode::InvalidValue, Some("choice.text")),
+            (r#"{"kind": {"Part": {}}}"#, RefusalCode::InvalidValue, Some("kind.Part.text")),
+            (r#"{"kind": {"Plain": null, "x": 1}}"#, RefusalCode::InvalidValue, Some("kind")),
             (r#"{"parts": [{"x": 1}]}"#, RefusalCode::UnsupportedParameter, Some("parts[0].x")),
             (r#"{"parts": [{"text": null}]}"#, RefusalCode::InvalidValue, Some("parts[0].text")),
             (r#"{"parts": [["a"]]}"#, RefusalCode::InvalidValue, Some("parts[0]")),

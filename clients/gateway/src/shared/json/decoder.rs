@@ -1,32 +1,44 @@
-//! [`JsonDecoder`]: `serde_json`, except that a struct does not see members that are null.
+//! [`JsonDecoder`]: `serde_json`, except that its errors have types, and a struct does not see members that
+//! are null.
 //!
 //! Stock clients send null for parameters that are not set, including ones that the gateway does not know.
 //! Nulls cannot be removed from the whole body, because they have a meaning in a schema.
 
 use indexmap::IndexMap;
-use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{IntoDeserializer, Visitor};
+use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::{Error as _, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::value::RawValue;
-use serde_json::{Error, Result};
+
+use super::error::DecodeError;
+
+type Result<T> = std::result::Result<T, DecodeError>;
 
 pub(super) struct JsonDecoder<'de>(pub(super) &'de RawValue);
 
-impl JsonDecoder<'_> {
+impl<'de> JsonDecoder<'de> {
     fn is_null(&self) -> bool {
         self.0.get() == "null"
+    }
+
+    fn members(self) -> Result<impl Iterator<Item = (String, Self)>> {
+        let members = IndexMap::<String, &'de RawValue>::deserialize(self.0)?;
+        Ok(members.into_iter().map(|(name, value)| (name, Self(value))))
     }
 }
 
 impl<'de> Deserializer<'de> for JsonDecoder<'de> {
-    type Error = Error;
+    type Error = DecodeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if !self.0.get().starts_with('[') {
-            return self.0.deserialize_any(visitor);
+        match self.0.get().as_bytes() {
+            [b'[', ..] => {
+                let items = Vec::deserialize(self.0)?.into_iter().map(Self);
+                SeqDeserializer::new(items).deserialize_any(visitor)
+            }
+            [b'{', ..] => MapDeserializer::new(self.members()?).deserialize_any(visitor),
+            _ => Ok(self.0.deserialize_any(visitor)?),
         }
-        let items = Vec::deserialize(self.0)?.into_iter().map(Self);
-        SeqDeserializer::new(items).deserialize_any(visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -39,9 +51,8 @@ impl<'de> Deserializer<'de> for JsonDecoder<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        let members = IndexMap::<String, _>::deserialize(self.0)?.into_iter();
-        let members = members.map(|(name, value)| (name, Self(value)));
-        visitor.visit_map(MapDeserializer::new(members.filter(|(_, value)| !value.is_null())))
+        let members = self.members()?.filter(|(_, value)| !value.is_null());
+        visitor.visit_map(MapDeserializer::new(members))
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -49,7 +60,7 @@ impl<'de> Deserializer<'de> for JsonDecoder<'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value> {
-        self.0.deserialize_newtype_struct(name, visitor)
+        Ok(self.0.deserialize_newtype_struct(name, visitor)?)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -58,10 +69,15 @@ impl<'de> Deserializer<'de> for JsonDecoder<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        if !self.0.get().starts_with(['"', '{']) {
-            return Err(serde::de::Error::custom(format!("must be one of {variants:?}")));
+        match self.0.get().as_bytes() {
+            [b'"', ..] => Ok(self.0.deserialize_enum(name, variants, visitor)?),
+            [b'{', ..] => {
+                let mut members = MapDeserializer::<_, DecodeError>::new(self.members()?);
+                let variant = visitor.visit_enum(MapAccessDeserializer::new(&mut members))?;
+                members.end().map(|()| variant)
+            }
+            _ => Err(DecodeError::custom(format!("must be one of {variants:?}"))),
         }
-        self.0.deserialize_enum(name, variants, visitor)
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -74,7 +90,7 @@ impl<'de> Deserializer<'de> for JsonDecoder<'de> {
     }
 }
 
-impl<'de> IntoDeserializer<'de, Error> for JsonDecoder<'de> {
+impl<'de> IntoDeserializer<'de, DecodeError> for JsonDecoder<'de> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
