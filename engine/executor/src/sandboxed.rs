@@ -42,6 +42,8 @@ pub const SLOTS_MIN: u16 = 2;
 const VECTORS_WALL_MS: u64 = 60_000;
 /// How often a host is measured before it counts as too slow.
 const SPEED_ATTEMPTS: u32 = 3;
+/// It has no figure, because each change of the reason is logged.
+const TOO_SLOW: &str = "this host is too slow for jobs; palisade node check shows its speed";
 
 /// How runners are started.
 #[derive(Debug)]
@@ -172,14 +174,9 @@ impl SandboxEngine {
             let mut is_fast_enough = false;
             ConformanceCheck::start(expected, move |cancel| {
                 let results = runner.run_vectors(slot, cancel)?;
+                is_fast_enough = is_fast_enough || runner.measure_speed(slot, cancel)?.is_enough();
                 if !is_fast_enough {
-                    let speed = runner.measure_speed(slot, cancel)?;
-                    if !speed.is_enough() {
-                        return Err(VectorsFailed::Engine(format!(
-                            "this host is too slow: {speed}"
-                        )));
-                    }
-                    is_fast_enough = true;
+                    return Err(VectorsFailed::Engine(TOO_SLOW.to_owned()));
                 }
                 Ok(results)
             })

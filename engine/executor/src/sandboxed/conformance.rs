@@ -22,7 +22,8 @@ use crate::engine::{DigestFault, EngineStatus, VectorResults, VectorsFailed};
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
-/// Time until the next check if the sandbox has failed, which a short overload can cause.
+/// Time until the next check if one has ended without a digest. A short overload can make the sandbox fail, or
+/// the host seem too slow.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const LOG_TARGET: &str = "sandbox";
 
@@ -149,6 +150,7 @@ impl Checker {
         loop {
             let ended_before = self.status.tasks.ended.load(Ordering::SeqCst);
             let mut results = run_vectors(&self.cancel);
+            let pause = if results.is_ok() { INTERVAL } else { RETRY_INTERVAL };
             // More tasks have begun by now than had ended before the check, so one ran beside it. A
             // wrong digest counts even then, because load cannot change a result.
             let is_disturbed =
@@ -173,11 +175,6 @@ impl Checker {
                 EngineStatus::Conforming => tracing::info!(target: LOG_TARGET, "engine_conforms"),
                 _ => tracing::error!(target: LOG_TARGET, reason = %status, "engine_check_failed"),
             }
-            let pause = match status {
-                EngineStatus::SandboxFailed(_) => RETRY_INTERVAL,
-                _ if is_disturbed => RETRY_INTERVAL,
-                _ => INTERVAL,
-            };
             match waiting.or_else(|_| self.requests.recv_timeout(pause)) {
                 Ok(next) => fault = next,
                 Err(RecvTimeoutError::Timeout) => {}
@@ -253,6 +250,17 @@ mod tests {
         drop(task);
         end_check(killed());
         assert!(matches!(next_status(&check, &differs), EngineStatus::SandboxFailed(_)));
+    }
+
+    #[test]
+    fn a_host_that_was_too_slow_is_soon_checked_again() {
+        let slow = Err(VectorsFailed::Engine("too slow".to_owned()));
+        let mut results = [slow, found(EXPECTED)].into_iter();
+        let run = move |_: &CancelToken| results.next().unwrap();
+        let check = ConformanceCheck::start(EXPECTED, run).unwrap();
+        let is_out = |last: &mut LastRun| last.status() != EngineStatus::Conforming;
+        check.status.ended.wait_while_for(&mut check.status.last.lock(), is_out, INTERVAL / 5);
+        assert_eq!(check.status.get(), EngineStatus::Conforming);
     }
 
     #[test]

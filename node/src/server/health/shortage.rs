@@ -95,7 +95,7 @@ pub(crate) fn obstacle(
     Some(match availability(state, id)? {
         AvailabilityState::Drained => "drained",
         AvailabilityState::SandboxFailed => "without a working sandbox",
-        AvailabilityState::NotConforming => "with an engine that does not conform",
+        AvailabilityState::NotConforming => "failing the check of its engine's results or speed",
         AvailabilityState::DiskShort => "short of disk space",
         AvailabilityState::NoWorkers => "without workers",
         AvailabilityState::Silent => "silent since a missed seat or turn",
