@@ -12,7 +12,7 @@ use palisade_api::jobs::{Job, SeatState};
 use palisade_api::registry::ModelState;
 use palisade_fixtures::cli::{arg, list, parse, text};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, JsonResponse, digit_batch, get};
-use palisade_fixtures::cluster::{Cluster, seat_of};
+use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll, seat_of};
 use palisade_fixtures::paths::example;
 use palisade_fixtures::route_table;
 use palisade_net::{
@@ -332,15 +332,17 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     };
     let state_of_dave = |job: &Job| seat_of(job, "dave").map(|seat| seat.state);
 
-    let attested = std::iter::repeat_with(|| net.wait_for_job(&submit().0.id.to_string()))
-        .find(|job| state_of_dave(job) == Some(SeatState::Attested));
-    let attested = attested.unwrap().id.to_string();
+    let attested = poll(WAIT_TIMEOUT, || {
+        let job = net.wait_for_job(&submit().0.id.to_string());
+        (state_of_dave(&job) == Some(SeatState::Attested)).then(|| job.id.to_string())
+    });
+    let attested = attested.unwrap_or_else(|| panic!("dave attests no job\n{}", net.logs()));
     let save_proof = ["job", "watch", &attested, "--proof", "before.json"];
     net.wait_until("a proof", || net.try_ask("alice", &save_proof).code == 0);
 
     topology.set_profile(&net, "silent-seat");
-    let (job, bundle) =
-        std::iter::repeat_with(&submit).find(|(job, _)| state_of_dave(job).is_some()).unwrap();
+    let with_dave = || Some(submit()).filter(|(job, _)| state_of_dave(job).is_some());
+    let (job, bundle) = poll(WAIT_TIMEOUT, with_dave).expect("dave gets a seat");
     let key = session_key_of("dave");
     let mut inside = BlobRequester::connect(&net, INSIDE, &[SENTRY], Some(("dave", &key)));
     let mut outside = BlobRequester::connect(&net, 55, &["alice", SENTRY], Some(("dave", &key)));
