@@ -65,7 +65,7 @@ pub use executor::{
 pub use palisade_runner::{RequestError, request_errors};
 pub use run_limits::{Speed, fuel_limit_for, load_limits};
 pub use sandboxed::{
-    EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, Resources, Runner, SLOTS_MIN, SandboxEngine,
-    sandboxes,
+    EXIT_HOST_FAILED, HostRequirements, LOADER_MODE, RUNNER_MODE, Resources, Runner, SLOTS_MIN,
+    SandboxEngine, sandboxes,
 };
 pub use seat::{ModelKey, ModelUse, RunAttempt, RunOrder, RunTimes, SeatResult};

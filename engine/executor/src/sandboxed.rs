@@ -140,6 +140,15 @@ pub struct Resources {
     pub capacity: Capacity,
 }
 
+/// What a host has to show before it runs jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct HostRequirements {
+    /// The digest of the conformance vectors, until [`Engine::require`] is called.
+    pub conformance: Digest,
+    /// Whether the host has to be so fast that every honest job ends within its time limit.
+    pub needs_speed: bool,
+}
+
 /// The number of sandboxes of a host with this many slots. Each has a user id of its own, and the last
 /// one runs the conformance vectors.
 #[must_use]
@@ -156,23 +165,22 @@ pub struct SandboxEngine {
 }
 
 impl SandboxEngine {
-    /// A validator passes the `conformance` digest against which the engine checks itself until
-    /// [`Engine::require`] is called.
+    /// Only a validator or worker has `requirements`, against which the engine then checks itself.
     ///
     /// # Errors
     /// If the thread of the check cannot be started.
     pub fn start(
         runner: Runner,
         resources: Resources,
-        conformance: Option<Digest>,
+        requirements: Option<HostRequirements>,
     ) -> io::Result<Self> {
         let runner = Arc::new(runner);
-        let check = conformance.map(|expected| {
+        let check = requirements.map(|HostRequirements { conformance, needs_speed }| {
             let runner = runner.clone();
             let slot = sandboxes(resources.slots) - 1;
             // A host is measured only until it has passed, so that jobs cannot make it look slow.
-            let mut is_fast_enough = false;
-            ConformanceCheck::start(expected, move |cancel| {
+            let mut is_fast_enough = !needs_speed;
+            ConformanceCheck::start(conformance, move |cancel| {
                 let results = runner.run_vectors(slot, cancel)?;
                 is_fast_enough = is_fast_enough || runner.measure_speed(slot, cancel)?.is_enough();
                 if !is_fast_enough {

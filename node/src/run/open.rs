@@ -9,13 +9,14 @@ use palisade_actors::node::NodeKeyring;
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_executor::{ClosedEngine, Engine, POOL_TIER, Resources, Runner, SandboxEngine};
+use palisade_executor::{
+    ClosedEngine, Engine, HostRequirements, POOL_TIER, Resources, Runner, SandboxEngine,
+};
 use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file::KeyFile;
 use palisade_keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
 use palisade_pool::dispatcher::{self, Dispatcher};
-use palisade_protocol::digest::Digest;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::Params;
@@ -153,7 +154,7 @@ pub(super) fn sandbox_settings(section: &SandboxSection, dir: PathBuf) -> Result
 pub(super) fn start_engine(
     sandbox: Sandbox,
     mut resources: Resources,
-    conformance: Option<Digest>,
+    requirements: Option<HostRequirements>,
 ) -> Result<Arc<dyn Engine>> {
     let tier = sandbox.tier();
     if let Some(reason) = tier.warning() {
@@ -164,7 +165,7 @@ pub(super) fn start_engine(
         // so the job could not start another one.
         resources.capacity.threads_max = 1;
     }
-    Ok(Arc::new(SandboxEngine::start(Runner::new(sandbox)?, resources, conformance)?))
+    Ok(Arc::new(SandboxEngine::start(Runner::new(sandbox)?, resources, requirements)?))
 }
 
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
@@ -183,8 +184,12 @@ pub(super) fn open_sandbox(
         Ok((sandbox, _)) => {
             let tier = sandbox.tier().to_string();
             let is_validator = config.node.role == NodeRole::Validator;
-            let conformance = is_validator.then_some(crate::home::likely_conformance(chain));
-            let engine = start_engine(sandbox, config.sandbox.resources(), conformance)?;
+            let requirements = is_validator.then(|| HostRequirements {
+                conformance: crate::home::likely_conformance(chain),
+                // A slow host still runs most jobs, and on a local chain nobody loses money by the others.
+                needs_speed: !chain.genesis.is_local(),
+            });
+            let engine = start_engine(sandbox, config.sandbox.resources(), requirements)?;
             Ok((engine, HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }
         Err(error) => {

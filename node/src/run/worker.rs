@@ -9,7 +9,7 @@ use anyhow::Result;
 use clap::ColorChoice;
 use nix::sys::resource::{Resource, setrlimit};
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_executor::{Engine, MemoryPolicy, SLOTS_MIN};
+use palisade_executor::{Engine, HostRequirements, MemoryPolicy, SLOTS_MIN};
 use palisade_metrics::Registry;
 use palisade_pool::access::{BrokerAddress, BrokerConnection};
 use palisade_pool::worker::{ModelCache, Worker, WorkerHealth, WorkerParts};
@@ -158,7 +158,8 @@ fn open_engine(section: &SandboxSection, dir: PathBuf) -> Result<(Arc<dyn Engine
     let mut resources = section.resources();
     // No core is needed for consensus.
     resources.capacity.cores = cores();
-    Ok((start_engine(sandbox, resources, Some(CONFORMANCE_DIGEST))?, memory))
+    let requirements = HostRequirements { conformance: CONFORMANCE_DIGEST, needs_speed: true };
+    Ok((start_engine(sandbox, resources, Some(requirements))?, memory))
 }
 
 #[cfg(test)]
