@@ -45,6 +45,7 @@ def test_a_validator_conforms_but_takes_no_seats_on_a_slow_processor(boot):
     with boot("-icount", "shift=2,sleep=off") as guest:
         checks = {row["check"]: row for row in guest.json("node check", None)["checks"]}
         assert checks["conformance"]["ok"] and not checks["speed"]["ok"], checks
+        # A local chain would not ask for speed.
         guest.json("testnet up --files-only net --names alice --addr 127.0.0.1 --keys random --chain-name slow-1")
         guest.run("palisade --home net/nodes/alice node run 2> log &")
         state = lambda: guest.run("palisade --home net/nodes/alice status --why")[1]
